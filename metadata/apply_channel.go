@@ -11,6 +11,11 @@ import (
 	"shardstream/stream"
 )
 
+// A channel delivers a stream's records to S3 or Iceberg in numbered rounds. It has a cursor for each shard,
+// which is the offset of the next record to deliver. A gateway, the worker, first plans a round here: a range
+// of offsets from each cursor on. It then writes those records, and finishes the round, which moves the cursors.
+// Another gateway can claim an unfinished round. That begins a new attempt, which writes the same ranges.
+
 // DecodingKeyVersion is the first ChannelRound.key_version whose rounds decompress gzip and omit resent KPL aggregates.
 const DecodingKeyVersion = 3
 
@@ -39,7 +44,8 @@ func (d *draft) createChannel(c *pb.CreateChannel) *pb.CommandResult {
 		Cursors: maps.Clone(asked.GetCursors()), Standby: asked.GetStandby(),
 	}
 	if asked.GetReason() != "" {
-		made.Status, made.Reason, made.TransitionAfterMs = pb.ChannelStatus_CHANNEL_STATUS_FAILED, clip(asked.GetReason()), 0
+		made.Status, made.TransitionAfterMs = pb.ChannelStatus_CHANNEL_STATUS_FAILED, 0
+		made.Reason = clip(asked.GetReason())
 	}
 	maps.DeleteFunc(made.Cursors, func(n uint32, cursor *pb.ChannelCursor) bool {
 		sh := d.Shard(s.GetId(), n)
@@ -120,16 +126,20 @@ func (d *draft) changeChannel(c *pb.ChangeChannel) *pb.CommandResult {
 		case from != ch.GetStatus() || from == pb.ChannelStatus_CHANNEL_STATUS_FAILED || d.now < ch.GetTransitionAfterMs():
 			return channelState(ch)
 		case from == pb.ChannelStatus_CHANNEL_STATUS_CREATING:
-			ch.Status, ch.TransitionAfterMs, ch.Error = pb.ChannelStatus_CHANNEL_STATUS_ACTIVE, 0, mended(ch.GetError())
+			ch.Status, ch.TransitionAfterMs = pb.ChannelStatus_CHANNEL_STATUS_ACTIVE, 0
+			ch.Error = mended(ch.GetError())
 		}
 	case *pb.ChangeChannel_Fail:
 		from := change.Fail.GetFrom()
-		overtaken := from != pb.ChannelStatus_CHANNEL_STATUS_UNKNOWN && (from != ch.GetStatus() || change.Fail.GetRounds() != ch.GetRounds())
+		hasMovedOn := from != ch.GetStatus() || change.Fail.GetRounds() != ch.GetRounds()
+		overtaken := from != pb.ChannelStatus_CHANNEL_STATUS_UNKNOWN && hasMovedOn
 		if overtaken || ch.GetStatus() == pb.ChannelStatus_CHANNEL_STATUS_DELETING {
 			return channelState(ch)
 		}
 		if ch.GetStatus() != pb.ChannelStatus_CHANNEL_STATUS_FAILED {
-			ch.Status, ch.Reason, ch.TransitionAfterMs, ch.Round = pb.ChannelStatus_CHANNEL_STATUS_FAILED, clip(change.Fail.GetReason()), 0, nil
+			ch.Status, ch.TransitionAfterMs = pb.ChannelStatus_CHANNEL_STATUS_FAILED, 0
+			ch.Reason = clip(change.Fail.GetReason())
+			ch.Round = nil
 		}
 	case *pb.ChangeChannel_Plan:
 		res = d.planRound(s, ch, change.Plan)
@@ -256,17 +266,20 @@ func continuesAt(ch *pb.Channel, sh *pb.Shard, offset uint64) bool {
 	return offset == start || (offset > start && hasNotBegun(ch, sh))
 }
 
+// assignRound lets a worker renew or take over the claim on the planned round, and report an error or a warning.
 func (d *draft) assignRound(ch *pb.Channel, c *pb.ChannelClaim) *pb.CommandResult {
 	round := ch.GetRound()
 	holds := round != nil && round.GetWorker() == c.GetWorker()
+	hasNewText := c.GetWarning() != "" || (c.GetError() != "" && clip(c.GetError()) != ch.GetError().GetText())
+	missedOwnTakeover := holds && c.GetAttempt()+1 == round.GetAttempt() // the response was lost
 	switch {
 	case !Delivers(ch) && ch.GetStatus() != pb.ChannelStatus_CHANNEL_STATUS_CREATING:
 		return channelState(ch)
 	case c.GetNumber() != ch.GetRounds()+1:
 		return wrongRound(ch, c.GetNumber())
-	case holds && c.GetWarning() == "" && round.GetClaimedUntilMs() == c.GetClaimedUntilMs() && (c.GetError() == "" || clip(c.GetError()) == ch.GetError().GetText()):
+	case holds && round.GetClaimedUntilMs() == c.GetClaimedUntilMs() && !hasNewText:
 		return nil // the command is a repeat
-	case c.GetAttempt() != round.GetAttempt() && (!holds || c.GetAttempt()+1 != round.GetAttempt()): // the worker may not know that its takeover succeeded
+	case c.GetAttempt() != round.GetAttempt() && !missedOwnTakeover:
 		return refuse(stream.Stale, "round %d of channel %q is in attempt %d", c.GetNumber(), ch.GetName(), round.GetAttempt())
 	}
 	if round != nil {
@@ -298,7 +311,9 @@ func (d *draft) finishRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelFinish) *
 		}
 	}
 	d.addTotals(ch, c.GetTotals())
-	ch.Rounds, ch.Round, ch.DeliveredMs, ch.Error = c.GetNumber(), nil, d.now, mended(ch.GetError())
+	ch.Rounds, ch.Round = c.GetNumber(), nil
+	ch.DeliveredMs = d.now
+	ch.Error = mended(ch.GetError())
 	ch.Mark = c.GetMark()
 	d.advanceRedelivery(s, ch, round, c.GetTotals())
 	if len(c.GetUnknownNames()) > 0 {
@@ -364,9 +379,13 @@ func (d *draft) addTotals(ch *pb.Channel, t *pb.ChannelTotals) {
 
 func sumOfTotals(old, t *pb.ChannelTotals) *pb.ChannelTotals {
 	return &pb.ChannelTotals{
-		Records: old.GetRecords() + t.GetRecords(), BytesIn: old.GetBytesIn() + t.GetBytesIn(), BytesOut: old.GetBytesOut() + t.GetBytesOut(),
-		DeadLetters: old.GetDeadLetters() + t.GetDeadLetters(), Expired: old.GetExpired() + t.GetExpired(),
-		Retried: old.GetRetried() + t.GetRetried(), UnknownFields: old.GetUnknownFields() + t.GetUnknownFields(),
+		Records:       old.GetRecords() + t.GetRecords(),
+		BytesIn:       old.GetBytesIn() + t.GetBytesIn(),
+		BytesOut:      old.GetBytesOut() + t.GetBytesOut(),
+		DeadLetters:   old.GetDeadLetters() + t.GetDeadLetters(),
+		Expired:       old.GetExpired() + t.GetExpired(),
+		Retried:       old.GetRetried() + t.GetRetried(),
+		UnknownFields: old.GetUnknownFields() + t.GetUnknownFields(),
 	}
 }
 

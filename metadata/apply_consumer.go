@@ -7,6 +7,10 @@ import (
 	"shardstream/stream"
 )
 
+// This file applies the commands for a stream's registered (enhanced fan-out) consumers, and for resource
+// policies. A consumer's ARN has the second of its creation. Stream.next_consumer_ms keeps a new consumer
+// from getting the ARN of a removed one.
+
 func (d *draft) registerConsumer(c *pb.RegisterConsumer) *pb.CommandResult {
 	s := d.Stream(c.GetStreamId())
 	switch {
@@ -20,7 +24,8 @@ func (d *draft) registerConsumer(c *pb.RegisterConsumer) *pb.CommandResult {
 	creating := uint64(0)
 	for _, other := range s.GetConsumers() {
 		if other.GetName() == c.GetName() {
-			return because(pb.Refusal_REFUSAL_CONSUMER_EXISTS, refuse(stream.AlreadyExists, "stream %q has a consumer %q", s.GetName(), c.GetName()))
+			refusal := refuse(stream.AlreadyExists, "stream %q has a consumer %q", s.GetName(), c.GetName())
+			return because(pb.Refusal_REFUSAL_CONSUMER_EXISTS, refusal)
 		}
 		if other.GetStatus() == pb.ConsumerStatus_CONSUMER_STATUS_CREATING {
 			creating++
@@ -57,8 +62,8 @@ func (d *draft) deregisterConsumer(c *pb.DeregisterConsumer) *pb.CommandResult {
 		return res
 	}
 	if consumer.GetStatus() != pb.ConsumerStatus_CONSUMER_STATUS_DELETING {
-		d.editConsumer(s.GetId(), c.GetConsumer(), func(c2 *pb.Consumer) {
-			c2.Status, c2.TransitionAfterMs = pb.ConsumerStatus_CONSUMER_STATUS_DELETING, c.GetTransitionAfterMs()
+		d.editConsumer(s.GetId(), c.GetConsumer(), func(edited *pb.Consumer) {
+			edited.Status, edited.TransitionAfterMs = pb.ConsumerStatus_CONSUMER_STATUS_DELETING, c.GetTransitionAfterMs()
 		})
 		d.advance(d.Stream(s.GetId()))
 	}
@@ -118,7 +123,8 @@ func (d *draft) setPolicy(c *pb.SetPolicy) *pb.CommandResult {
 			return res
 		}
 		if consumer.GetStatus() != pb.ConsumerStatus_CONSUMER_STATUS_ACTIVE {
-			return because(pb.Refusal_REFUSAL_CONSUMER_STATE, refuse(stream.WrongState, "consumer %q is %s", consumer.GetName(), consumer.GetStatus()))
+			refusal := refuse(stream.WrongState, "consumer %q is %s", consumer.GetName(), consumer.GetStatus())
+			return because(pb.Refusal_REFUSAL_CONSUMER_STATE, refusal)
 		}
 		if res := mayGrow(s, len(c.GetPolicy())-len(consumer.GetPolicy())); res != nil {
 			return res
@@ -140,7 +146,8 @@ func findConsumer(s *pb.Stream, ref *pb.ConsumerRef) (*pb.Consumer, *pb.CommandR
 			return c, nil
 		}
 	}
-	return nil, because(pb.Refusal_REFUSAL_CONSUMER_UNKNOWN, refuse(stream.NotFound, "stream %q has no consumer %q created at %d", s.GetName(), ref.GetName(), ref.GetCreatedS()))
+	refusal := refuse(stream.NotFound, "stream %q has no consumer %q created at %d", s.GetName(), ref.GetName(), ref.GetCreatedS())
+	return nil, because(pb.Refusal_REFUSAL_CONSUMER_UNKNOWN, refusal)
 }
 
 // editConsumer replaces a consumer with a copy, and calls change on the copy.

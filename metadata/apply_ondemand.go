@@ -8,6 +8,9 @@ import (
 	"shardstream/stream"
 )
 
+// The controller scales an on-demand stream with lists of splits and merges. It also stores the peaks of
+// the stream's load here, so that its successor does not merge shards that are needed once a day or month.
+
 // maxDemandPeaks limits the demand peaks per stream. withPeak drops the oldest.
 const maxDemandPeaks = 64
 
@@ -44,7 +47,8 @@ func (s *State) planList(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandResu
 			return nil, res
 		}
 		if p.keys.Start == p.keys.End {
-			return nil, about(number, because(pb.Refusal_REFUSAL_SPLIT_POINT, refuse(stream.Invalid, "%s has a single hash key", stream.ShardName(number))))
+			refusal := refuse(stream.Invalid, "%s has a single hash key", stream.ShardName(number))
+			return nil, about(number, because(pb.Refusal_REFUSAL_SPLIT_POINT, refusal))
 		}
 		r.split(p)
 	}
@@ -64,8 +68,8 @@ func (s *State) planList(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandResu
 	}
 	more := len(c.GetSplits()) - len(c.GetMerges())
 	if total := len(open) + more; more > 0 && total > maxShards {
-		return nil, figures(because(pb.Refusal_REFUSAL_ABOVE_MAXIMUM,
-			refuse(stream.LimitExceeded, "%d shards exceed the limit of %d", total, maxShards)), uint64(len(open)), maxShards)
+		refusal := refuse(stream.LimitExceeded, "%d shards exceed the limit of %d", total, maxShards)
+		return nil, figures(because(pb.Refusal_REFUSAL_ABOVE_MAXIMUM, refusal), uint64(len(open)), maxShards)
 	}
 	if more > 0 {
 		if res := s.checkShardQuota(uint64(more)); res != nil {
@@ -74,7 +78,7 @@ func (s *State) planList(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandResu
 	}
 	plan := &reshardPlan{made: r.made}
 	for _, p := range open {
-		if p.intermediate {
+		if p.intermediate { // a split or a merge has consumed it
 			plan.parents = append(plan.parents, p.number)
 		}
 	}
@@ -86,7 +90,8 @@ func (s *State) planList(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandResu
 func (d *draft) noteDemand(c *pb.NoteDemand) *pb.CommandResult {
 	for _, note := range c.GetNotes() {
 		s := d.Stream(note.GetStreamId())
-		if s.GetMode() != pb.StreamMode_STREAM_MODE_ON_DEMAND || s.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING || note.GetPeak() == nil {
+		isOnDemand := s.GetMode() == pb.StreamMode_STREAM_MODE_ON_DEMAND
+		if !isOnDemand || s.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING || note.GetPeak() == nil {
 			continue
 		}
 		d.editStream(s.GetId()).DemandPeaks = withPeak(s.GetDemandPeaks(), note.GetPeak(), note.GetForgetBeforeMs())

@@ -11,20 +11,23 @@ import (
 	"shardstream/stream"
 )
 
-// The commands of streams create, update, tag and delete a queue's ledger. This file has the rules
-// that differ for ledgers.
+// A queue stores which records are received and acknowledged in its ledger, an internal stream with one
+// shard. So the commands of streams create, update, tag and delete a queue. This file has the rules that
+// differ for ledgers.
 
 // checkQueue checks a CreateStream for a ledger, except for its placement. If the command is a
 // repeat, checkQueue returns the first result.
 func (d *draft) checkQueue(c *pb.CreateStream) *pb.CommandResult {
 	n := c.GetNewQueue()
 	name := n.GetQueue().GetName()
-	if name == "" || !strings.HasPrefix(c.GetName(), LedgerName("")) || c.GetShardCount() != 1 || c.GetMode() == pb.StreamMode_STREAM_MODE_ON_DEMAND {
+	if name == "" || !strings.HasPrefix(c.GetName(), LedgerName("")) || !hasOneProvisionedShard(c) {
 		return refuse(stream.Invalid, "a queue needs a name, an id and one provisioned shard")
 	}
-	if old := d.StreamByName(c.GetName()); old.GetQueue().GetName() == name && old.GetQueue().GetStreamId() == n.GetQueue().GetStreamId() {
-		return &pb.CommandResult{StreamId: old.GetId(), Current: uint64(old.GetCreatedMs())}
-	} else if old != nil {
+	if old := d.StreamByName(c.GetName()); old != nil {
+		isRepeat := old.GetQueue().GetName() == name && old.GetQueue().GetStreamId() == n.GetQueue().GetStreamId()
+		if isRepeat {
+			return &pb.CommandResult{StreamId: old.GetId(), Current: uint64(old.GetCreatedMs())}
+		}
 		return refuse(stream.Invalid, "another queue has the ledger %q", c.GetName())
 	}
 	source := d.Stream(n.GetQueue().GetStreamId())
@@ -39,13 +42,23 @@ func (d *draft) checkQueue(c *pb.CreateStream) *pb.CommandResult {
 		return refuse(stream.AlreadyExists, "queue %q exists", name)
 	}
 	if limit := n.GetChangingLimit(); limit > 0 {
-		if changing := d.countStreams(func(s *pb.Stream) bool { return IsQueue(s) && comesOrGoes(s) }); changing >= uint64(limit) {
+		changing := d.countStreams(func(s *pb.Stream) bool { return IsQueue(s) && comesOrGoes(s) })
+		if changing >= uint64(limit) {
 			return limited(pb.Refusal_REFUSAL_CREATING_LIMIT, changing, limit, "queues CREATING or DELETING")
 		}
 	}
-	return cmp.Or(checkStandby(source, n.GetQueue()), checkConsumerLimit(source, n.GetLimit()), d.checkTenant(source.GetName(), 0, 1))
+	return cmp.Or(
+		checkStandby(source, n.GetQueue()),
+		checkConsumerLimit(source, n.GetLimit()),
+		d.checkTenant(source.GetName(), 0, 1), // the ledger counts as one shard
+	)
 }
 
+func hasOneProvisionedShard(c *pb.CreateStream) bool {
+	return c.GetShardCount() == 1 && c.GetMode() != pb.StreamMode_STREAM_MODE_ON_DEMAND
+}
+
+// comesOrGoes reports whether a stream is being created, or is deleted.
 func comesOrGoes(s *pb.Stream) bool {
 	return s.GetStatus() == pb.StreamStatus_STREAM_STATUS_CREATING || IsDeleted(s)
 }
@@ -76,14 +89,20 @@ func (d *draft) detachQueue(ledger *pb.Stream) {
 func WithSettings(q *pb.Queue, c *pb.SetQueue) *pb.Queue {
 	q = proto.CloneOf(q)
 	if c != nil {
-		q.VisibilityS, q.MaxReceives = *cmp.Or(c.VisibilityS, &q.VisibilityS), *cmp.Or(c.MaxReceives, &q.MaxReceives)
+		q.VisibilityS = *cmp.Or(c.VisibilityS, &q.VisibilityS)
+		q.MaxReceives = *cmp.Or(c.MaxReceives, &q.MaxReceives)
 	}
 	return q
 }
 
 // checkKind refuses a command for a ledger that only a stream accepts, and the reverse.
 func (d *draft) checkKind(c *pb.Command) *pb.CommandResult {
-	id := cmp.Or(c.GetReshard().GetStreamId(), c.GetSetRetention().GetStreamId(), c.GetRegisterConsumer().GetStreamId(), c.GetUpdateStream().GetStreamId())
+	id := cmp.Or(
+		c.GetReshard().GetStreamId(),
+		c.GetSetRetention().GetStreamId(),
+		c.GetRegisterConsumer().GetStreamId(),
+		c.GetUpdateStream().GetStreamId(),
+	)
 	_, forQueue := c.GetUpdateStream().GetChange().(*pb.UpdateStream_SetQueue)
 	if s := d.Stream(id); s != nil && (forQueue != IsQueue(s) || s.GetLeaseStore()) {
 		return refuse(stream.Invalid, "%q does not accept this command", s.GetName())

@@ -7,6 +7,13 @@ import (
 	"shardstream/stream"
 )
 
+// This file has the end of a shard's life. A reshard first stops the puts to its parents (SEALING). Each
+// parent's leader then seals it, which fixes its final offset. The last seal closes the parents and opens
+// the children. A closed shard expires with its last record.
+//
+// Intermediate (passing) shards are only steps between parents and children, and never have records.
+
+// resharding returns a stream that is being resharded, or a refusal.
 func (d *draft) resharding(id uint64) (*entry, *pb.CommandResult) {
 	e := d.entry(id)
 	switch {
@@ -109,7 +116,8 @@ func (d *draft) seal(node string, c *pb.Seal) stream.Kind {
 		return stream.Stale
 	}
 	sh = d.editShard(sh.GetStreamId(), sh.GetNumber())
-	sh.Sealed, sh.FinalOffset, sh.LastArrivalMs = true, c.GetFinalOffset(), max(c.GetLastArrivalMs(), ArchivedMs(sh)) // the log may be empty
+	sh.Sealed, sh.FinalOffset = true, c.GetFinalOffset()
+	sh.LastArrivalMs = max(c.GetLastArrivalMs(), ArchivedMs(sh)) // the log may be empty
 	return 0
 }
 
@@ -132,12 +140,14 @@ func (d *draft) endReshard(id uint64) {
 	re := e.stream.GetReshard()
 	opened := d.now
 	for _, n := range re.GetParents() {
-		if !e.shard(n).GetSealed() {
+		parent := e.shard(n)
+		if !parent.GetSealed() {
 			return
 		}
+		nextSecond := max(CreatedSecond(parent), parent.GetRenewedS()) + 1
 		// Children also start after the parent's last record, because a reader that
 		// starts at a timestamp reads only the shards that were open from then on.
-		opened = max(opened, (max(CreatedSecond(e.shard(n)), e.shard(n).GetRenewedS())+1)*1000, e.shard(n).GetLastArrivalMs()+1)
+		opened = max(opened, nextSecond*1000, parent.GetLastArrivalMs()+1)
 	}
 	// The shards that this reshard created are last in the list.
 	first := len(e.shards) - len(re.GetChildren()) - len(re.GetPassing())
@@ -160,7 +170,8 @@ func (d *draft) endReshard(id uint64) {
 	}
 	end := func(n uint32) {
 		sh := d.editShard(id, n)
-		sh.State, sh.Sealed, sh.ClosedMs = pb.ShardState_SHARD_STATE_CLOSED, true, closed[n]
+		sh.State, sh.Sealed = pb.ShardState_SHARD_STATE_CLOSED, true
+		sh.ClosedMs = closed[n]
 	}
 	for _, n := range re.GetParents() {
 		end(n)
@@ -171,7 +182,8 @@ func (d *draft) endReshard(id uint64) {
 	}
 	for _, n := range re.GetChildren() {
 		sh := d.editShard(id, n)
-		if sh.State = pb.ShardState_SHARD_STATE_OPEN; !sh.GetMirrored() {
+		sh.State = pb.ShardState_SHARD_STATE_OPEN
+		if !sh.GetMirrored() {
 			sh.CreatedMs = created[n]
 		}
 	}
@@ -179,7 +191,8 @@ func (d *draft) endReshard(id uint64) {
 		d.endMirror(id)
 	}
 	s := d.editStream(id)
-	s.Status, s.TransitionAfterMs, s.Reshard = pb.StreamStatus_STREAM_STATUS_ACTIVE, 0, nil
+	s.Status, s.TransitionAfterMs = pb.StreamStatus_STREAM_STATUS_ACTIVE, 0
+	s.Reshard = nil
 	d.recount(d.entry(id))
 }
 
@@ -220,7 +233,8 @@ func (d *draft) expireShard(s *pb.Stream, number uint32) stream.Kind {
 	}
 	sh = d.editShard(s.GetId(), number)
 	sh.State = pb.ShardState_SHARD_STATE_EXPIRED
-	sh.Replicas, sh.InSync, sh.Spare, sh.Leader, sh.Archive = nil, nil, 0, 0, nil
+	clearReplicas(sh)
+	sh.Archive = nil
 	sh.Epoch++
 	return 0
 }

@@ -12,6 +12,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file applies the commands that create and delete a stream, and change its retention and tags. Functions
+// whose names begin with check return nil if the command may proceed, and otherwise the command's result.
+
 // defaultMaxRecordKib is defined by the Kinesis API.
 const defaultMaxRecordKib = 1024
 
@@ -55,7 +58,8 @@ func (d *draft) createStream(c *pb.CreateStream) *pb.CommandResult {
 	}
 	if c.GetLeaseStore() {
 		// The empty Queue makes gateways of feature level 7 hide this ledger from clients too.
-		s.LeaseStore, s.Queue, s.RetentionHours = true, &pb.Queue{}, 0
+		s.LeaseStore, s.Queue = true, &pb.Queue{}
+		s.RetentionHours = 0
 	}
 	d.addStream(s, shards)
 	return res
@@ -188,6 +192,7 @@ func (d *draft) checkPlacement(placement []*pb.ReplicaNodes, shards int) *pb.Com
 	return nil
 }
 
+// activateStream ends CREATING, once the first replicas of all shards are on their disks.
 func (d *draft) activateStream(c *pb.ActivateStream) *pb.CommandResult {
 	e := d.entry(c.GetStreamId())
 	if e == nil {
@@ -229,6 +234,8 @@ func awaits(sh *pb.Shard) (node string, waits bool) {
 	return "", !IsFormed(sh)
 }
 
+// deleteStream begins a deletion. If the command has a keep time, the stream stays available for an
+// undelete (deleted.go). Otherwise it becomes DELETING, which tells the brokers to delete its replicas.
 func (d *draft) deleteStream(c *pb.DeleteStream) *pb.CommandResult {
 	s := d.streamToDelete(c)
 	if s == nil || isHidden(s) {
@@ -263,6 +270,7 @@ func (d *draft) deleteStream(c *pb.DeleteStream) *pb.CommandResult {
 	return &pb.CommandResult{StreamId: s.GetId()}
 }
 
+// removeStream ends a deletion, and frees the stream's name.
 func (d *draft) removeStream(c *pb.RemoveStream) *pb.CommandResult {
 	s := d.Stream(c.GetStreamId())
 	if s == nil {

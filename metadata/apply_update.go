@@ -9,6 +9,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file changes the settings of streams. A commitment is the account setting that AWS calls the
+// minimum throughput billing commitment, and warm throughput depends on it.
+
 const (
 	dayMs = 24 * 3600 * 1000
 	// notedChanges is how many changes of one kind a stream remembers. noteChange cannot enforce a
@@ -27,7 +30,8 @@ const (
 // maxStreamBytes.
 func mayGrow(s *pb.Stream, bytes int) *pb.CommandResult {
 	if size := streamSize(s); bytes > 0 && size+bytes > maxStreamBytes {
-		return refuse(stream.LimitExceeded, "stream %q has %d bytes of settings, tags and policies, and %d more exceed the limit of %d", s.GetName(), size, bytes, maxStreamBytes)
+		return refuse(stream.LimitExceeded, "stream %q has %d bytes of settings, tags and policies, and %d more exceed the limit of %d",
+			s.GetName(), size, bytes, maxStreamBytes)
 	}
 	return nil
 }
@@ -46,11 +50,13 @@ func (d *draft) updateStream(c *pb.UpdateStream) *pb.CommandResult {
 	var res *pb.CommandResult
 	switch change := c.GetChange().(type) {
 	case *pb.UpdateStream_SetQueue:
-		changed, d.editStream(s.GetId()).Queue = true, WithSettings(s.GetQueue(), change.SetQueue)
+		d.editStream(s.GetId()).Queue = WithSettings(s.GetQueue(), change.SetQueue)
+		changed = true
 	case *pb.UpdateStream_SetMode:
 		changed, res = d.setMode(s, change.SetMode)
 	case *pb.UpdateStream_MaxRecordKib:
-		if changed = change.MaxRecordKib != s.GetMaxRecordKib(); changed {
+		changed = change.MaxRecordKib != s.GetMaxRecordKib()
+		if changed {
 			d.editStream(s.GetId()).MaxRecordKib = change.MaxRecordKib
 		}
 	case *pb.UpdateStream_SetWarm:
@@ -59,7 +65,8 @@ func (d *draft) updateStream(c *pb.UpdateStream) *pb.CommandResult {
 		res = d.setDistribution(s, change.AutoDistribution)
 	case *pb.UpdateStream_ShardMetrics:
 		metrics := slices.Compact(slices.Sorted(slices.Values(change.ShardMetrics.GetMetrics())))
-		if changed = !slices.Equal(metrics, s.GetShardMetrics()); changed {
+		changed = !slices.Equal(metrics, s.GetShardMetrics())
+		if changed {
 			d.editStream(s.GetId()).ShardMetrics = metrics
 		}
 	case *pb.UpdateStream_StartEncryption:
@@ -99,7 +106,7 @@ func (d *draft) endUpdate(c *pb.EndUpdate) *pb.CommandResult {
 	return &pb.CommandResult{StreamId: s.GetId()}
 }
 
-func (d *draft) setMode(s *pb.Stream, c *pb.SetMode) (bool, *pb.CommandResult) {
+func (d *draft) setMode(s *pb.Stream, c *pb.SetMode) (changed bool, refusal *pb.CommandResult) {
 	if res := checkDistribution(s.GetAutoDistribution(), c.GetMode()); res != nil {
 		return false, res
 	}
@@ -140,7 +147,8 @@ func (d *draft) setDistribution(s *pb.Stream, auto bool) *pb.CommandResult {
 		return res
 	}
 	s = d.editStream(s.GetId())
-	if s.AutoDistribution = auto; !auto {
+	s.AutoDistribution = auto
+	if !auto {
 		s.AutoEndedMs = d.now
 	}
 	return nil
@@ -153,7 +161,7 @@ func checkDistribution(auto bool, mode pb.StreamMode) *pb.CommandResult {
 	return because(pb.Refusal_REFUSAL_AUTO_DISTRIBUTION, refuse(stream.Invalid, "the record distribution AUTO requires an on-demand stream"))
 }
 
-func (d *draft) setWarm(s *pb.Stream, c *pb.SetWarm) (bool, *pb.CommandResult) {
+func (d *draft) setWarm(s *pb.Stream, c *pb.SetWarm) (changed bool, refusal *pb.CommandResult) {
 	if res := d.checkWarm(s.GetMode()); res != nil {
 		return false, res
 	}
@@ -173,7 +181,7 @@ func (d *draft) checkWarm(mode pb.StreamMode) *pb.CommandResult {
 	return because(pb.Refusal_REFUSAL_WARM_THROUGHPUT, refuse(stream.Invalid, "warm throughput requires an on-demand stream and a commitment"))
 }
 
-func (d *draft) startEncryption(s *pb.Stream, c *pb.StartEncryption) (bool, *pb.CommandResult) {
+func (d *draft) startEncryption(s *pb.Stream, c *pb.StartEncryption) (changed bool, refusal *pb.CommandResult) {
 	if c.GetKeyId() == "" || len(c.GetWrapped()) == 0 {
 		return false, refuse(stream.Invalid, "encryption requires a key")
 	}
@@ -192,12 +200,13 @@ func (d *draft) startEncryption(s *pb.Stream, c *pb.StartEncryption) (bool, *pb.
 		return false, res
 	}
 	s = d.editStream(s.GetId())
-	s.EncryptionStartsMs, s.DataKeys = starts, kept
-	s.DataKey, s.DataKeys = made.GetId(), append(s.DataKeys, made)
+	s.EncryptionStartsMs = starts
+	s.DataKeys = append(kept, made)
+	s.DataKey = made.GetId()
 	return true, nil
 }
 
-func (d *draft) stopEncryption(s *pb.Stream, c *pb.StopEncryption) (bool, *pb.CommandResult) {
+func (d *draft) stopEncryption(s *pb.Stream, c *pb.StopEncryption) (changed bool, refusal *pb.CommandResult) {
 	if s.GetDataKey() == 0 {
 		return false, nil
 	}
@@ -206,7 +215,9 @@ func (d *draft) stopEncryption(s *pb.Stream, c *pb.StopEncryption) (bool, *pb.Co
 		return false, res
 	}
 	s = d.editStream(s.GetId())
-	s.EncryptionStopsMs, s.DataKeys, s.DataKey = stops, d.retireKeys(s), 0
+	s.EncryptionStopsMs = stops
+	s.DataKeys = d.retireKeys(s)
+	s.DataKey = 0
 	return true, nil
 }
 

@@ -8,6 +8,13 @@ import (
 	"shardstream/stream"
 )
 
+// The archive is tiered storage: a bucket to which shard leaders upload their records in chunks. This
+// file records which brokers can reach the bucket, and which offsets of each shard are in it.
+//
+//   - A span is a range of a shard's archived offsets that one cluster wrote in one era. A recovery of
+//     the shard begins a new era, because it can give old offsets to new records.
+//   - A stamp is a numbered marker that a broker records here, and then writes to the bucket.
+
 // ArchivedEnd returns the offset below which all records of a shard are archived or expired.
 func ArchivedEnd(sh *pb.Shard) uint64 {
 	return max(sh.GetArchive().GetStart(), lastSpan(sh.GetArchive()).GetEnd())
@@ -46,17 +53,20 @@ func (s *State) isMember(node string) bool {
 	return b != nil && b.GetState() != pb.BrokerState_BROKER_STATE_GONE
 }
 
+// joinArchive records which archive a broker is configured with. An empty id means none.
 func (d *draft) joinArchive(c *pb.JoinArchive) *pb.CommandResult {
 	if res := d.checkIncarnation(c.GetNodeId(), c.GetIncarnation()); res != nil {
 		return res
 	}
 	old, id := d.cluster.GetArchive(), c.GetArchiveId()
-	a := &pb.Archive{Id: old.GetId(), Location: old.GetLocation(), Stamps: old.GetStamps(), Unmarked: old.GetUnmarked() && id == ""}
+	a := &pb.Archive{Id: old.GetId(), Location: old.GetLocation(), Stamps: old.GetStamps()}
+	a.Unmarked = old.GetUnmarked() && id == ""
 	switch {
 	case id == "" && old == nil:
 		return &pb.CommandResult{}
 	case id == "" || id == old.GetId():
-		a.Nodes = slices.DeleteFunc(slices.Clone(old.GetNodes()), func(n string) bool { return n == c.GetNodeId() || !d.isMember(n) })
+		isSelfOrGone := func(n string) bool { return n == c.GetNodeId() || !d.isMember(n) }
+		a.Nodes = slices.DeleteFunc(slices.Clone(old.GetNodes()), isSelfOrGone)
 	case d.ArchiveIsUnused(c.GetNodeId()):
 		a.Id, a.Location = id, c.GetLocation()
 	default:
@@ -92,7 +102,9 @@ func (d *draft) stampArchive(c *pb.StampArchive) *pb.CommandResult {
 		return refuse(stream.Stale, "broker %q has left the archive, or has a newer stamp", stamp.GetNodeId())
 	}
 	others := slices.DeleteFunc(slices.Clone(old.GetStamps()), func(s *pb.ArchiveStamp) bool { return s == previous })
-	d.editCluster().Archive = &pb.Archive{Id: old.GetId(), Location: c.GetLocation(), Nodes: old.GetNodes(), Stamps: append(others, stamp)}
+	d.editCluster().Archive = &pb.Archive{
+		Id: old.GetId(), Location: c.GetLocation(), Nodes: old.GetNodes(), Stamps: append(others, stamp),
+	}
 	return &pb.CommandResult{}
 }
 
@@ -106,7 +118,8 @@ func (d *draft) giveUpChunks(c *pb.GiveUpChunks) *pb.CommandResult {
 		sh := d.Shard(lost.GetStreamId(), lost.GetShard())
 		old := sh.GetArchive()
 		if lost.GetStart() >= lost.GetEnd() || lost.GetEnd() > ArchivedEnd(sh) {
-			return refuse(stream.Stale, "the offsets [%d,%d) of shard %d/%d are not archived", lost.GetStart(), lost.GetEnd(), lost.GetStreamId(), lost.GetShard())
+			return refuse(stream.Stale, "the offsets [%d,%d) of shard %d/%d are not archived",
+				lost.GetStart(), lost.GetEnd(), lost.GetStreamId(), lost.GetShard())
 		}
 		if given, until := IsLossAccepted(sh, lost.GetStart()); given && until >= lost.GetEnd() {
 			continue // the command is a repeat
@@ -141,7 +154,8 @@ func IsLossAccepted(sh *pb.Shard, o uint64) (given bool, until uint64) {
 func RecordsIn(sh *pb.Shard, from, to uint64) (n uint64) {
 	for from < to {
 		given, until := IsLossAccepted(sh, from)
-		if until = min(until, to); !given {
+		until = min(until, to)
+		if !given {
 			n += until - from
 		}
 		from = until
@@ -177,7 +191,8 @@ func (d *draft) archiveShard(node string, c *pb.ArchiveChange) stream.Kind {
 	}
 	a := &pb.ShardArchive{Start: old.GetStart(), FirstMs: old.GetFirstMs(), Spans: slices.Clone(old.GetSpans())}
 	if c.GetStart() >= a.Start {
-		a.Start, a.FirstMs, a.Size = c.GetStart(), c.GetFirstMs(), c.GetSize()
+		a.Start, a.FirstMs = c.GetStart(), c.GetFirstMs()
+		a.Size = c.GetSize()
 	}
 	if c.GetTo() > end {
 		span := &pb.ArchiveSpan{ClusterId: d.cluster.GetId(), Era: Era(sh), End: c.GetTo(), LastMs: max(c.GetLastMs(), ArchivedMs(sh))}
@@ -202,18 +217,19 @@ func (d *draft) archiveShard(node string, c *pb.ArchiveChange) stream.Kind {
 	return 0
 }
 
-// successorArchive marks a shard's archive as unsure. The previous cluster may have archived and trimmed
-// more records than this metadata knows, and they must not count as expired.
+// successorArchive marks a shard's archive as unsure in a cluster that continues a lost one. The previous
+// cluster may have archived and trimmed more records than this metadata knows, and they must not count as expired.
 func (d *draft) successorArchive(sh *pb.Shard, ledger bool, r SuccessorConfig) {
 	old := sh.GetArchive()
 	switch {
 	case r.Restored != nil:
 		sh.Archive = r.Archived[stream.ShardID{Stream: stream.StreamID(sh.GetStreamId()), Number: sh.GetNumber()}]
-	case d.cluster.GetArchive() == nil && RestoredSize(sh) != nil:
+	case d.cluster.GetArchive() == nil && RestoredSize(sh) != nil: // the field holds only that size, which stays
 	case ledger || d.cluster.GetArchive() == nil:
 		sh.Archive = nil
 	case !old.GetUnsure():
 		next := &pb.ArchiveSpan{ClusterId: d.before.cluster.GetId(), Era: Era(sh), End: ArchivedEnd(sh), LastMs: ArchivedMs(sh)}
-		sh.Archive = &pb.ShardArchive{Start: old.GetStart(), FirstMs: old.GetFirstMs(), Spans: append(slices.Clip(old.GetSpans()), next), Unsure: true}
+		spans := append(slices.Clip(old.GetSpans()), next)
+		sh.Archive = &pb.ShardArchive{Start: old.GetStart(), FirstMs: old.GetFirstMs(), Spans: spans, Unsure: true}
 	}
 }

@@ -11,6 +11,9 @@ import (
 	"shardstream/stream"
 )
 
+// The metadata keeps a note for each location to which backups go, so that the status and the metrics can
+// report a backup that has failed or is overdue. The backups themselves are not in the metadata.
+
 const (
 	// maxBackupLocations limits the locations that the metadata remembers. It forgets the one that was
 	// unused for the longest time.
@@ -32,6 +35,7 @@ func BackupAge(n *pb.BackupNote, nowMs int64) time.Duration {
 	return time.Duration(max(0, nowMs-cmp.Or(n.GetCompletedMs(), n.GetFirstMs()))) * time.Millisecond
 }
 
+// noteBackup records the start or the outcome of a backup, or forgets its location.
 func (d *draft) noteBackup(c *pb.NoteBackup) *pb.CommandResult {
 	old := BackupNote(d.cluster, c.GetLocation())
 	switch {
@@ -43,9 +47,14 @@ func (d *draft) noteBackup(c *pb.NoteBackup) *pb.CommandResult {
 	notes := slices.DeleteFunc(slices.Clone(d.cluster.GetBackups()), func(n *pb.BackupNote) bool { return n == old })
 	if !c.GetForget() {
 		note := &pb.BackupNote{
-			Location: c.GetLocation(), Series: cmp.Or(c.GetStart().GetSeries(), old.GetSeries()), Outcome: cmp.Or(c.GetOutcome(), old.GetOutcome()),
-			FirstMs: cmp.Or(old.GetFirstMs(), d.now), CompletedMs: old.GetCompletedMs(), ByOlderRelease: old.GetByOlderRelease(),
-			FailedMs: old.GetFailedMs(), Failure: old.GetFailure(),
+			Location:       c.GetLocation(),
+			Series:         cmp.Or(c.GetStart().GetSeries(), old.GetSeries()),
+			Outcome:        cmp.Or(c.GetOutcome(), old.GetOutcome()),
+			FirstMs:        cmp.Or(old.GetFirstMs(), d.now),
+			CompletedMs:    old.GetCompletedMs(),
+			ByOlderRelease: old.GetByOlderRelease(),
+			FailedMs:       old.GetFailedMs(),
+			Failure:        old.GetFailure(),
 		}
 		if level := LevelOf(d.brokers); c.GetOutcome() != nil && level >= FeatureBackupLevels {
 			note.ByOlderRelease = c.GetOutcome().GetFeatureLevel() < level
@@ -58,6 +67,7 @@ func (d *draft) noteBackup(c *pb.NoteBackup) *pb.CommandResult {
 		notes = append([]*pb.BackupNote{note}, notes[:min(len(notes), maxBackupLocations-1)]...)
 	}
 	cluster := d.editCluster()
-	cluster.Backups, cluster.LatestBackup = notes, max(cluster.LatestBackup, c.GetStart().GetName())
+	cluster.Backups = notes
+	cluster.LatestBackup = max(cluster.LatestBackup, c.GetStart().GetName())
 	return &pb.CommandResult{}
 }

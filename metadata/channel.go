@@ -9,6 +9,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file has the queries about channels. apply_channel.go has their commands, and explains rounds and cursors.
+
 // MaxStreamChannels limits the channels of one stream, because each has a cursor for every shard.
 const MaxStreamChannels = 20
 
@@ -52,7 +54,8 @@ func UpdateChannel(ch *pb.Channel, u *pb.ChannelUpdate) {
 	s := ch.GetSettings()
 	s.FreshnessS = cmp.Or(u.GetFreshnessS(), s.GetFreshnessS())
 	if u != nil && u.Logging != nil {
-		s.Logging, s.LogGroup, s.LogStream = u.GetLogging(), u.GetLogGroup(), u.GetLogStream()
+		s.Logging = u.GetLogging()
+		s.LogGroup, s.LogStream = u.GetLogGroup(), u.GetLogStream()
 	}
 	if t := u.GetTable(); t != nil {
 		ch.NextTable = proto.CloneOf(t)

@@ -9,6 +9,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file adapts channels, which deliver records to S3 or Iceberg, to the interfaces in delivery.go,
+// where the methods are documented. apply_channel.go explains rounds and cursors.
+
 // KindChannel is the kind of a channel.
 const KindChannel = "channel"
 
@@ -68,11 +71,14 @@ func (c storedChannel) restoredAs(id, label string) {
 	c.carriedTo(0)
 	useNextTable(c.Channel)
 	if id != c.GetId() {
-		c.Totals, c.LastObject, c.DeliveredMs = &pb.ChannelTotals{}, "", 0
+		c.Totals = &pb.ChannelTotals{}
+		c.LastObject, c.DeliveredMs = "", 0
 	}
-	c.Id, c.Name, c.TransitionAfterMs = id, label, 0
+	c.Id, c.Name = id, label
+	c.TransitionAfterMs = 0
 	c.Mark = nil // the destination can have later marks, which would look like those of a copy of the cluster
-	c.Reason, c.Error, c.UnknownNames = "", nil, nil
+	c.Reason, c.Error = "", nil
+	c.UnknownNames = nil
 	if c.GetStatus() == pb.ChannelStatus_CHANNEL_STATUS_FAILED {
 		c.Reason = "The channel had failed before the backup from which it was restored."
 	}
@@ -110,6 +116,7 @@ func (channelStore) size(s *pb.Stream) (size int) {
 	return size
 }
 
+// channelSize estimates a channel's encoded size, for the limit in mayGrow.
 func channelSize(c *pb.Channel) int {
 	size := 256 + len(c.GetId()) + len(c.GetName()) + len(c.GetReason()) + len(c.GetLastObject()) + len(c.GetError().GetText())
 	size += tagsSize(c.GetTags()) + proto.Size(c.GetSettings()) + len(c.GetRound().GetWorker())

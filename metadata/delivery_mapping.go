@@ -8,6 +8,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file adapts event source mappings, which invoke a function with a stream's records, to the
+// interfaces in delivery.go, where the methods are documented.
+
 // KindMapping is the kind of an event source mapping.
 const KindMapping = "mapping"
 
@@ -31,7 +34,10 @@ func (m storedMapping) label() string    { return m.GetId() }
 func (m storedMapping) isDeleting() bool { return IsDeletingMapping(m.Mapping) }
 
 func (m storedMapping) describe() Delivery {
-	return Delivery{Name: mappingName(m.GetSettings()), Tags: m.GetTags(), FanOut: m.GetSettings().GetConsumer(), Paused: !m.GetEnabled()}
+	return Delivery{
+		Name: mappingName(m.GetSettings()), Tags: m.GetTags(),
+		FanOut: m.GetSettings().GetConsumer(), Paused: !m.GetEnabled(),
+	}
 }
 
 // mappingName returns FUNCTION[:QUALIFIER][ through CONSUMER]. It omits the consumer's creation time, which differs between sites.

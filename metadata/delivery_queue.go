@@ -6,6 +6,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file adapts queues to the interfaces in delivery.go, where the methods are documented. A queue's
+// settings are stored on its ledger, the internal stream that has its state.
+
 // KindQueue is the kind of a queue.
 const KindQueue = "queue"
 

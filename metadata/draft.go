@@ -174,6 +174,13 @@ func copyShard(s *pb.Shard) *pb.Shard {
 	}
 }
 
+// clearReplicas leaves a shard without replicas, and so without an in-sync set or a leader. The
+// shard must come from editShard.
+func clearReplicas(sh *pb.Shard) {
+	sh.Replicas, sh.Leader = nil, 0
+	sh.InSync, sh.Spare = nil, 0
+}
+
 // setReplica sets the state of the i-th replica. The shard must come from
 // editShard.
 func setReplica(sh *pb.Shard, i int, to pb.ReplicaState) {

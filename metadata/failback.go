@@ -10,7 +10,9 @@ import (
 	"shardstream/stream"
 )
 
-// After a failover, an operator fences the first site's stream, and replaces it with a mirror of the second site.
+// After a failover, an operator fences the first site's stream, so that it takes no puts, and replaces it with a
+// mirror of the second site. The replaced stream is deleted but kept, because it may have records that the second
+// site never got. An undelete can undo the replacement.
 
 // ReplaceObstacle returns why no mirror may replace a stream, or "".
 func ReplaceObstacle(s *pb.Stream, keepsProtection bool) string {
@@ -48,8 +50,11 @@ func (d *draft) checkReplacement(c *pb.CreateStream) *pb.CommandResult {
 // a new id, because its offsets are not those of the old stream. It is not in the draft yet.
 func (d *draft) replaceStream(mirror *pb.Stream, n *pb.NewMirror) {
 	old := d.Stream(n.GetReplaces())
-	mirror.Tags, mirror.Policy, mirror.ShardMetrics = old.GetTags(), old.GetPolicy(), old.GetShardMetrics()
-	mirror.Compression, mirror.MaxBytes, mirror.Protected = old.GetCompression(), old.GetMaxBytes(), old.GetProtected()
+	mirror.Tags, mirror.Policy = old.GetTags(), old.GetPolicy()
+	mirror.ShardMetrics = old.GetShardMetrics()
+	mirror.Compression = old.GetCompression()
+	mirror.MaxBytes = old.GetMaxBytes()
+	mirror.Protected = old.GetProtected()
 	mirror.Mirror.HasReplaced = d.AllHave(FeatureMarkedReplacements)
 	if old.GetMaxBytes() > 0 && d.AllHave(FeatureMirrorTrims) {
 		mirror.Mirror.SizeLimited = true
@@ -63,7 +68,10 @@ func (d *draft) replaceStream(mirror *pb.Stream, n *pb.NewMirror) {
 
 	var r *pb.Replacement
 	if d.AllHave(FeatureUndoReplace) {
-		r = &pb.Replacement{StreamId: mirror.GetId(), AwaitedMirror: mirror.GetMirror().GetId(), Positions: d.cursorsAt(old, n.GetPositions())}
+		r = &pb.Replacement{
+			StreamId: mirror.GetId(), AwaitedMirror: mirror.GetMirror().GetId(),
+			Positions: d.cursorsAt(old, n.GetPositions()),
+		}
 		if mayGrow(old, replacementSize(r)) != nil {
 			r.Positions = nil // after an undo, the consumers start at the oldest record
 		}

@@ -12,6 +12,8 @@ import (
 // The metadata forgets expired shards, so a stream's list of shards has gaps. A reshard gives its
 // highest number to an open shard, so the last shard of a list is never forgotten. Every missing
 // number below it belongs to a shard that has expired, and no number is used twice.
+// Children still name their forgotten parents, and Stream.forgotten_ms preserves the trim horizon, so
+// no API response changes.
 
 // ForgetAfter is how long the metadata keeps the details of an expired shard. They let readers that
 // were in the shard say what they have missed. No rule of safety depends on this time.
@@ -87,8 +89,9 @@ func NextNumber(shards []*pb.Shard) uint32 {
 // ShardIndex returns the position that a number has or would have among a stream's shards, and reports
 // whether the list has that shard.
 func ShardIndex(shards []*pb.Shard, number uint32) (int, bool) {
-	// Most calls are for a shard after the last gap.
-	if i := int64(len(shards)) - int64(NextNumber(shards)) + int64(number); i >= 0 && i < int64(len(shards)) && shards[i].GetNumber() == number {
+	// Most calls are for a shard after the last gap, whose distance from the list's end is known.
+	i := int64(len(shards)) - int64(NextNumber(shards)) + int64(number)
+	if i >= 0 && i < int64(len(shards)) && shards[i].GetNumber() == number {
 		return int(i), true
 	}
 	return slices.BinarySearchFunc(shards, number, func(sh *pb.Shard, n uint32) int { return cmp.Compare(sh.GetNumber(), n) })
@@ -116,5 +119,8 @@ func MayBeCreatedAt(s *pb.Stream, sh *pb.Shard, second int64) bool {
 
 // standIn describes a forgotten shard. Older gateways take the trim horizon from its closing time.
 func standIn(s *pb.Stream, number uint32) *pb.Shard {
-	return &pb.Shard{StreamId: s.GetId(), Number: number, State: pb.ShardState_SHARD_STATE_EXPIRED, ClosedMs: s.GetForgottenMs(), Forgotten: true}
+	return &pb.Shard{
+		StreamId: s.GetId(), Number: number,
+		State: pb.ShardState_SHARD_STATE_EXPIRED, ClosedMs: s.GetForgottenMs(), Forgotten: true,
+	}
 }

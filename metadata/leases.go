@@ -12,7 +12,7 @@ const LeaseLedger = "leases/store"
 // checkLeaseStore checks the CreateStream for LeaseLedger, except for its placement. No quota
 // applies. If the ledger exists, the command succeeds and changes nothing.
 func (d *draft) checkLeaseStore(c *pb.CreateStream) *pb.CommandResult {
-	if c.GetName() != LeaseLedger || c.GetShardCount() != 1 || c.GetMode() == pb.StreamMode_STREAM_MODE_ON_DEMAND || c.GetNewQueue() != nil {
+	if c.GetName() != LeaseLedger || !hasOneProvisionedShard(c) || c.GetNewQueue() != nil {
 		return refuse(stream.Invalid, "the lease store needs the name %q and one provisioned shard", LeaseLedger)
 	}
 	if old := d.StreamByName(LeaseLedger); old != nil {

@@ -12,6 +12,10 @@ import (
 	"shardstream/stream"
 )
 
+// A mirror is a stream into which gateways copy the records of a stream in another cluster, its source. Its
+// shards keep the source's numbers, hash ranges, parents and creation seconds. A broken mirror copies no more.
+// A promotion makes a mirror an ordinary stream that takes puts (promotion.go).
+//
 // The commands of streams create, reshard and delete a mirror. This file has the rules that differ for mirrors.
 
 // Mirrors iterates over the streams that are mirrors and not deleted, in no particular order.
@@ -78,7 +82,8 @@ func (d *draft) attachMirror(s *pb.Stream, shards []*pb.Shard, n *pb.NewMirror) 
 	s.Mirror.CreatedMs = d.now
 	for i, from := range n.GetShards() {
 		sh := shards[i]
-		sh.Number, sh.Range, sh.Parents = from.GetNumber(), from.GetRange(), from.GetParents()
+		sh.Number, sh.Range = from.GetNumber(), from.GetRange()
+		sh.Parents = from.GetParents()
 		sh.Mirrored, sh.CreatedMs = true, SourceCreatedMs(from.GetCreatedS())
 	}
 	if e := n.GetEncryption(); e != nil {
@@ -90,7 +95,9 @@ func (d *draft) attachMirror(s *pb.Stream, shards []*pb.Shard, n *pb.NewMirror) 
 // noteNumbers follows new shards in a stream that the caller may change. The numbers that a mirror's source
 // has skipped, or no longer lists, count as forgotten shards.
 func (d *draft) noteNumbers(s *pb.Stream, shards []*pb.Shard) {
-	if s.NextShardNumber = NextNumber(shards); int(s.GetNextShardNumber()) > len(shards) && s.GetForgottenMs() == 0 {
+	s.NextShardNumber = NextNumber(shards)
+	hasGaps := int(s.GetNextShardNumber()) > len(shards)
+	if hasGaps && s.GetForgottenMs() == 0 {
 		s.ForgottenMs = d.now
 	}
 }
@@ -99,9 +106,12 @@ func (d *draft) noteNumbers(s *pb.Stream, shards []*pb.Shard) {
 func sourcePieces(shards []*pb.SourceShard, next uint32) (pieces []*piece, _ *pb.CommandResult) {
 	for _, sh := range shards {
 		number := sh.GetNumber()
-		p := &piece{number: number, keys: HashRange(&pb.Shard{Range: sh.GetRange()}), parents: sh.GetParents(), sourceCreatedS: sh.GetCreatedS()}
+		keys := HashRange(&pb.Shard{Range: sh.GetRange()})
+		p := &piece{number: number, keys: keys, parents: sh.GetParents(), sourceCreatedS: sh.GetCreatedS()}
 		isLater := func(parent uint32) bool { return parent >= number }
-		if number < next || number >= 1<<31 || p.sourceCreatedS <= 0 || p.keys.End.Less(p.keys.Start) || slices.ContainsFunc(p.parents, isLater) {
+		isOutOfOrder := number < next || slices.ContainsFunc(p.parents, isLater)
+		isMalformed := number >= 1<<31 || p.sourceCreatedS <= 0 || keys.End.Less(keys.Start)
+		if isOutOfOrder || isMalformed {
 			return nil, refuse(stream.Invalid, "the source's %s does not follow its other shards", stream.ShardName(number))
 		}
 		pieces, next = append(pieces, p), number+1
@@ -208,6 +218,7 @@ func (d *draft) noteLoss(sh *pb.Shard) {
 	d.breakMirror(sh.GetStreamId(), "has lost records of "+stream.ShardName(sh.GetNumber()))
 }
 
+// followSource applies one of the changes that only a mirror can have.
 func (d *draft) followSource(c *pb.FollowSource) *pb.CommandResult {
 	s := d.Stream(c.GetStreamId())
 	var refusal *pb.CommandResult
@@ -237,10 +248,12 @@ func (d *draft) followSource(c *pb.FollowSource) *pb.CommandResult {
 	return cmp.Or(refusal, &pb.CommandResult{StreamId: s.GetId()})
 }
 
+// releaseTable ends the copy of a lease table, which then belongs to this cluster's clients.
 func (d *draft) releaseTable(s *pb.Stream, table string) {
 	if i := slices.Index(s.GetMirror().GetTables(), table); i >= 0 {
 		m := d.editMirror(s.GetId())
-		m.Tables, m.Released = slices.Delete(m.Tables, i, i+1), append(m.Released, table)
+		m.Tables = slices.Delete(m.Tables, i, i+1)
+		m.Released = append(m.Released, table)
 		delete(m.AddedMs, table)
 	}
 }

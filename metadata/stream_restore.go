@@ -13,6 +13,8 @@ import (
 
 // An operator can restore one stream from a backup. Its shards take copies as those of a mirror do, but the stream and its
 // shards stay CREATING, so no client sees them. One command then closes or promotes all shards. This file applies the commands.
+//
+// A stream's deliveries are the consumers that the cluster runs for it; see delivery.go. They return paused.
 
 // IsRestoring reports whether a stream still lacks records of its backup.
 func IsRestoring(s *pb.Stream) bool { return s.GetRestore() != nil && s.GetRestore().GetEndedMs() == 0 }
@@ -38,9 +40,11 @@ func ShardsToPlace(c *pb.BeginRestore) (n int) {
 // needsReplicas reports whether a shard of a BeginRestore will ever have a record.
 func needsReplicas(sh *pb.Shard) bool { return sh.GetSourceEnd() == "" || sh.GetFinalOffset() > 0 }
 
+// beginRestore creates the stream and its shards. A repeat of the command returns the same stream.
 func (d *draft) beginRestore(c *pb.BeginRestore) *pb.CommandResult {
 	from := c.GetStream()
-	if old := d.StreamByName(from.GetName()); IsRestoring(old) && !IsDeleted(old) && RestoresSame(old.GetRestore(), from.GetRestore()) {
+	old := d.StreamByName(from.GetName())
+	if IsRestoring(old) && !IsDeleted(old) && RestoresSame(old.GetRestore(), from.GetRestore()) {
 		return &pb.CommandResult{StreamId: old.GetId()}
 	}
 	if res := d.checkRestore(c); res != nil {
@@ -48,7 +52,8 @@ func (d *draft) beginRestore(c *pb.BeginRestore) *pb.CommandResult {
 	}
 	s := restoredSettings(from)
 	s.Id, s.Status = d.cluster.GetNextStreamId(), pb.StreamStatus_STREAM_STATUS_CREATING
-	s.Restore.BeganMs, s.Restore.EndedMs, s.Restore.Paused = d.now, 0, false
+	s.Restore.BeganMs, s.Restore.EndedMs = d.now, 0
+	s.Restore.Paused = false
 	if d.checkWarm(s.GetMode()) != nil {
 		s.WarmMibps = 0
 	}
@@ -58,7 +63,10 @@ func (d *draft) beginRestore(c *pb.BeginRestore) *pb.CommandResult {
 	placement := c.GetPlacement()
 	for _, old := range c.GetShards() {
 		sh := restoredShard(old)
-		sh.StreamId, sh.State, sh.Version, sh.Mirrored = s.GetId(), pb.ShardState_SHARD_STATE_CREATING, 1, true
+		sh.StreamId = s.GetId()
+		sh.State = pb.ShardState_SHARD_STATE_CREATING
+		sh.Version = 1
+		sh.Mirrored = true
 		if needsReplicas(old) {
 			d.placeShard(sh, placement[0].GetNodeIds())
 			placement = placement[1:]
@@ -73,10 +81,13 @@ func (d *draft) beginRestore(c *pb.BeginRestore) *pb.CommandResult {
 // restoredSettings returns the fields that a restored stream has from the beginning.
 func restoredSettings(s *pb.Stream) *pb.Stream {
 	return &pb.Stream{
-		Name: s.GetName(), CreatedMs: s.GetCreatedMs(), RetentionHours: s.GetRetentionHours(), Tags: s.GetTags(), Policy: s.GetPolicy(),
-		Mode: s.GetMode(), AutoDistribution: s.GetAutoDistribution(), AutoEndedMs: s.GetAutoEndedMs(), WarmMibps: s.GetWarmMibps(),
+		Name: s.GetName(), CreatedMs: s.GetCreatedMs(), Tags: s.GetTags(), Policy: s.GetPolicy(),
+		RetentionHours: s.GetRetentionHours(), ForgottenMs: s.GetForgottenMs(),
+		Mode: s.GetMode(), WarmMibps: s.GetWarmMibps(),
+		AutoDistribution: s.GetAutoDistribution(), AutoEndedMs: s.GetAutoEndedMs(),
 		MaxRecordKib: s.GetMaxRecordKib(), Compression: s.GetCompression(), ShardMetrics: s.GetShardMetrics(),
-		DataKeys: s.GetDataKeys(), DataKey: s.GetDataKey(), ForgottenMs: s.GetForgottenMs(), Restore: proto.CloneOf(s.GetRestore()),
+		DataKeys: s.GetDataKeys(), DataKey: s.GetDataKey(),
+		Restore: proto.CloneOf(s.GetRestore()),
 	}
 }
 
@@ -96,7 +107,9 @@ func (d *draft) checkRestore(c *pb.BeginRestore) *pb.CommandResult {
 	}
 	var all []*pb.SourceShard
 	for _, sh := range c.GetShards() {
-		all = append(all, &pb.SourceShard{Number: sh.GetNumber(), Range: sh.GetRange(), Parents: sh.GetParents(), CreatedS: CreatedSecond(sh)})
+		all = append(all, &pb.SourceShard{
+			Number: sh.GetNumber(), Range: sh.GetRange(), Parents: sh.GetParents(), CreatedS: CreatedSecond(sh),
+		})
 	}
 	pieces, res := sourcePieces(all, 0)
 	if res != nil {
@@ -115,6 +128,7 @@ func (d *draft) checkRestore(c *pb.BeginRestore) *pb.CommandResult {
 	return cmp.Or(checkSourceCover(open), d.checkCreation(creation), d.checkPlacement(c.GetPlacement(), ShardsToPlace(c)))
 }
 
+// endRestore makes the stream ACTIVE. It opens the shards that were open in the backup, and closes the others.
 func (d *draft) endRestore(c *pb.EndRestore) *pb.CommandResult {
 	id := c.GetStreamId()
 	switch s := d.Stream(id); {
@@ -139,13 +153,15 @@ func (d *draft) endRestore(c *pb.EndRestore) *pb.CommandResult {
 			d.promoteShard(sh)
 			continue
 		}
-		sh.State, sh.Sealed, sh.FinalOffset = pb.ShardState_SHARD_STATE_CLOSED, true, c.GetEnds()[sh.GetNumber()]
+		sh.State = pb.ShardState_SHARD_STATE_CLOSED
+		sh.Sealed, sh.FinalOffset = true, c.GetEnds()[sh.GetNumber()]
 		sh.ClosedMs = max(d.now, sh.GetCreatedMs())
 		sh.LastArrivalMs = sh.GetClosedMs() // an upper bound
 	}
 	s, from := d.editStream(id), c.GetStream()
 	s.Status = pb.StreamStatus_STREAM_STATUS_ACTIVE
-	s.Protected, s.MaxBytes = s.GetProtected() || from.GetProtected(), from.GetMaxBytes()
+	s.Protected = s.GetProtected() || from.GetProtected()
+	s.MaxBytes = from.GetMaxBytes()
 	s.Consumers, s.NextConsumerMs = from.GetConsumers(), from.GetNextConsumerMs()
 	s.DataKeys = retiredAt(s.GetDataKeys(), d.now)
 	s.Restore = proto.CloneOf(s.GetRestore())
@@ -214,12 +230,15 @@ func (d *draft) addRestoredDeliveries(c *pb.EndRestore) *pb.CommandResult {
 
 func (d *draft) addRestoredLedger(from *pb.Stream, streamID uint64, nodes *pb.ReplicaNodes) {
 	ledger := &pb.Stream{
-		Id: d.cluster.GetNextStreamId(), Name: from.GetName(), Status: pb.StreamStatus_STREAM_STATUS_CREATING, CreatedMs: from.GetCreatedMs(),
+		Id: d.cluster.GetNextStreamId(), Status: pb.StreamStatus_STREAM_STATUS_CREATING,
 		Mode: pb.StreamMode_STREAM_MODE_PROVISIONED, MaxRecordKib: defaultMaxRecordKib, NextShardNumber: 1,
-		Tags: from.GetTags(), Policy: from.GetPolicy(),
+		Name: from.GetName(), CreatedMs: from.GetCreatedMs(), Tags: from.GetTags(), Policy: from.GetPolicy(),
 	}
 	d.editCluster().NextStreamId++
-	sh := &pb.Shard{StreamId: ledger.GetId(), State: pb.ShardState_SHARD_STATE_CREATING, CreatedMs: d.now, Range: NewHashRange(stream.UniformRanges(1)[0])}
+	sh := &pb.Shard{
+		StreamId: ledger.GetId(), State: pb.ShardState_SHARD_STATE_CREATING, CreatedMs: d.now,
+		Range: NewHashRange(stream.UniformRanges(1)[0]),
+	}
 	d.placeShard(sh, nodes.GetNodeIds())
 	settings := proto.CloneOf(from.GetQueue())
 	settings.StreamId = streamID
@@ -243,6 +262,7 @@ func (s *State) deliveryNames() map[deliveryName]bool {
 	return names
 }
 
+// resumeStream ends the pause of a restored stream's deliveries.
 func (d *draft) resumeStream(c *pb.ResumeStream) *pb.CommandResult {
 	s, refusal := d.liveStream(c.GetName())
 	switch {

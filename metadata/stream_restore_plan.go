@@ -9,7 +9,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// This file derives the commands that restore one stream from the metadata of a backup.
+// This file derives the commands that restore one stream from the metadata of a backup. stream_restore.go
+// applies them. A delivery is a consumer that the cluster runs, and its label is its name; see delivery.go.
 
 // maxRestoredLabel is the longest name that every kind of delivery may have.
 const maxRestoredLabel = 128
@@ -33,7 +34,8 @@ func NameBeforeDeletion(s *pb.Stream) string {
 func (p RestorePlan) Begin(backup *State, target *pb.ClusterInfo) *pb.BeginRestore {
 	old := backup.Stream(p.Restore.GetStreamId())
 	s := restoredSettings(old)
-	s.Name, s.Restore, s.DataKeys = p.Name, p.Restore, nil
+	s.Name, s.Restore = p.Name, p.Restore
+	s.DataKeys = nil
 	for _, k := range old.GetDataKeys() {
 		moved := proto.CloneOf(k)
 		moved.StreamName, moved.ClusterId = WrappedFor(old, k), WrappedIn(backup.Cluster(), k)
@@ -97,14 +99,19 @@ func (p RestorePlan) End(
 			}
 		}
 	}
-	rest := &pb.Stream{Protected: s.GetProtected(), MaxBytes: SizeLimit(s), Consumers: activeConsumers(s), NextConsumerMs: s.GetNextConsumerMs()}
+	rest := &pb.Stream{ // the fields that Begin has left out
+		Protected: s.GetProtected(), MaxBytes: SizeLimit(s),
+		Consumers: activeConsumers(s), NextConsumerMs: s.GetNextConsumerMs(),
+	}
 	for _, k := range kinds {
 		k.store.share(s, rest)
 	}
 	c := &pb.EndRestore{StreamId: streamID, Ends: p.Ends, Stream: rest}
 	for _, id := range s.GetLedgers() {
 		if l := d.Stream(id); !IsDeleted(l) {
-			c.Ledgers = append(c.Ledgers, &pb.Stream{Name: l.GetName(), CreatedMs: l.GetCreatedMs(), Tags: l.GetTags(), Policy: l.GetPolicy(), Queue: l.GetQueue()})
+			c.Ledgers = append(c.Ledgers, &pb.Stream{
+				Name: l.GetName(), CreatedMs: l.GetCreatedMs(), Tags: l.GetTags(), Policy: l.GetPolicy(), Queue: l.GetQueue(),
+			})
 		}
 	}
 	return c, all

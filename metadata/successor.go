@@ -11,6 +11,9 @@ import (
 	"shardstream/stream"
 )
 
+// A successor is a new cluster that continues with the data of a lost one, after quorum loss or from a
+// backup. No Raft command creates it: one node derives its first state here, and stores it as a snapshot.
+
 // The previous cluster may have continued after the state that a successor starts from. The
 // successor skips this many replica ids and epochs, to use none of them twice (I4, I8).
 const (
@@ -49,13 +52,16 @@ type SuccessorConfig struct {
 func (s *State) NewSuccessorState(r SuccessorConfig) *State {
 	d := newDraft(s, s.index+1, &pb.Command{TimeMs: r.NowMs, TimeMayJump: true})
 	c := d.editCluster()
-	c.OriginId, c.Id, c.RebalancingSinceMs = OriginID(c), r.ClusterID, 0
+	c.OriginId = OriginID(c)
+	c.Id = r.ClusterID
+	c.RebalancingSinceMs = 0
 	c.RefoundedMs = max(c.GetRefoundedMs()+1, r.NowMs)
 	c.NextReplicaId += replicaIDsSkipped
 	if r.TokenKey != nil {
 		c.TokenKey = r.TokenKey
 	}
-	c.Backups, c.LatestBackup, c.RestoredFrom = nil, "", r.From
+	c.Backups, c.LatestBackup = nil, ""
+	c.RestoredFrom = r.From
 	if r.Restored != nil || s.ArchiveIsUnused("") {
 		c.Archive = r.Archive // a backup has all records, and the previous cluster may still delete its chunks
 		if r.HasArchive {
@@ -98,7 +104,7 @@ func OriginID(c *pb.ClusterInfo) string { return cmp.Or(c.GetOriginId(), c.GetId
 // copy since.
 func AwaitsCopy(sh *pb.Shard) bool { return len(sh.GetLastInSync()) > 0 }
 
-func (d *draft) successorFactor() uint32 { return uint32(min(3, len(d.brokers))) }
+func (d *draft) successorFactor() uint32 { return uint32(min(placement.GroupSize, len(d.brokers))) }
 
 func (d *draft) successorBrokers(r SuccessorConfig) {
 	old := d.brokers
@@ -114,8 +120,10 @@ func (d *draft) successorBrokers(r SuccessorConfig) {
 			continue
 		}
 		b = proto.CloneOf(b)
-		b.State, b.Reason, b.ChangedMs = pb.BrokerState_BROKER_STATE_FENCED, "it has not joined the recovered cluster yet", d.now
-		b.FeatureLevel, b.Draining, b.Maintenance = r.FeatureLevel, false, false
+		b.State, b.ChangedMs = pb.BrokerState_BROKER_STATE_FENCED, d.now
+		b.Reason = "it has not joined the recovered cluster yet"
+		b.FeatureLevel = r.FeatureLevel
+		b.Draining, b.Maintenance = false, false
 		d.putBroker(b)
 	}
 }
@@ -130,7 +138,8 @@ func (d *draft) successorStream(id uint64, r SuccessorConfig) (empty []*pb.Shard
 	if s.GetStatus() == pb.StreamStatus_STREAM_STATUS_CREATING {
 		s.CreatedMs = d.now
 	}
-	re, plan := &pb.Resharding{StartedMs: d.now}, rescaling{next: NextNumber(e.shards)}
+	re := &pb.Resharding{StartedMs: d.now} // replaces the open shards
+	plan := rescaling{next: NextNumber(e.shards)}
 	for _, old := range e.shards {
 		if finished(old) {
 			continue
@@ -138,12 +147,15 @@ func (d *draft) successorStream(id uint64, r SuccessorConfig) (empty []*pb.Shard
 		sh := d.editShard(id, old.GetNumber())
 		if sh.GetState() == pb.ShardState_SHARD_STATE_CREATING {
 			// The new creation time changes the shard's sequence numbers (I24).
-			sh.CreatedMs, sh.Replicas, sh.InSync, sh.Spare, sh.Leader, sh.LastInSync = d.now, nil, nil, 0, 0, nil
+			sh.CreatedMs = d.now
+			clearReplicas(sh)
+			sh.LastInSync = nil
 			empty = append(empty, sh)
 			continue
 		}
 		if sh.GetState() != pb.ShardState_SHARD_STATE_CLOSED && !IsLedger(s) {
-			sh.State, sh.Sealed, sh.FinalOffset, sh.LastArrivalMs = pb.ShardState_SHARD_STATE_SEALING, false, 0, 0
+			sh.State, sh.Sealed = pb.ShardState_SHARD_STATE_SEALING, false
+			sh.FinalOffset, sh.LastArrivalMs = 0, 0
 			sh.SourceEnd = ""
 			re.Parents = append(re.Parents, sh.GetNumber())
 			plan.renew(pieceOf(sh))
@@ -158,10 +170,12 @@ func (d *draft) successorStream(id uint64, r SuccessorConfig) (empty []*pb.Shard
 			// A queue's ledger may be newer than this metadata, and know a lost shard with this number.
 			Recoveries: []*pb.Recovery{{AtMs: d.now, Reason: "the cluster was recovered", BehindEnd: true}},
 		}
-		if e.shards = append(e.shards, sh); p.intermediate {
+		e.shards = append(e.shards, sh)
+		if p.intermediate {
 			re.Passing = append(re.Passing, p.number)
 		} else {
-			re.Children, empty = append(re.Children, p.number), append(empty, sh)
+			re.Children = append(re.Children, p.number)
+			empty = append(empty, sh)
 		}
 	}
 	if len(re.GetParents()) > 0 {
@@ -210,7 +224,8 @@ func (d *draft) successorShard(sh *pb.Shard, ledger bool, r SuccessorConfig) {
 	sh.LastCopies = nil // a backup does not have them
 	node, end := r.Restored(sh)
 	only.NodeId, only.State = node, pb.ReplicaState_REPLICA_STATE_CREATED
-	sh.Replicas, sh.InSync, sh.Spare, sh.LastInSync = []*pb.Replica{only}, []uint64{only.GetId()}, 0, nil
+	sh.Replicas, sh.InSync = []*pb.Replica{only}, []uint64{only.GetId()}
+	sh.Spare, sh.LastInSync = 0, nil
 	if hasEnd(sh) {
 		sh.FinalOffset = min(sh.GetFinalOffset(), end)
 	}

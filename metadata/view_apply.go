@@ -82,7 +82,8 @@ func (c *streamChanges) setStream(s *pb.Stream) {
 		return
 	}
 	old := v.Stream.Stream
-	if v.Stream.Stream = s; old.Name != s.Name || nameKind(old) != nameKind(s) {
+	v.Stream.Stream = s
+	if old.Name != s.Name || nameKind(old) != nameKind(s) {
 		c.removeName(old)
 		c.addName(s)
 	}
@@ -99,7 +100,10 @@ func (v *streamEdit) setShard(s *pb.Shard) {
 	}
 	old := v.Shards[i]
 	v.Shards[i] = s
-	if v.reindex = v.reindex || s.Forgotten || old.State != s.State || old.ClosedMs != s.ClosedMs || HashRange(old) != HashRange(s); !v.reindex {
+	if s.Forgotten || old.State != s.State || old.ClosedMs != s.ClosedMs || HashRange(old) != HashRange(s) {
+		v.reindex = true
+	}
+	if !v.reindex {
 		v.replaced = append(v.replaced, s)
 	}
 }

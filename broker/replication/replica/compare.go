@@ -29,7 +29,8 @@ func (r *Replica) compare() {
 	if r.role != comparing || l.restarting {
 		return
 	}
-	own, witnesses := r.summary(), 0
+	own := r.summary()
+	witnesses := 0 // members whose logs have nothing that the leader needs
 	var source *cursor
 	for _, c := range l.cursors {
 		switch {
@@ -69,11 +70,12 @@ func (r *Replica) otherSource(own logSummary) (source *cursor, waits bool) {
 		if c.theirs != nil {
 			patience = stallLimit
 		}
-		switch offers := r.offers(c, own); {
+		offers := r.offers(c, own)
+		switch {
 		case offers && c.state == replied:
 			source = c
 		case !c.eligible:
-		case offers, c.theirs == nil && r.recalled[c.replica] == r.epoch:
+		case offers, c.theirs == nil && r.recalled[c.replica] == r.epoch: // it has more, but must respond first
 			return nil, true
 		case c.theirs == nil:
 			silent = true
@@ -85,9 +87,11 @@ func (r *Replica) otherSource(own logSummary) (source *cursor, waits bool) {
 	return source, source != nil
 }
 
+// endComparison begins to lead, and sends the cuts that have waited for the comparison.
 func (r *Replica) endComparison(own logSummary) {
 	l := r.lead
-	r.role, l.epochStart, l.elected = leading, own.end, own
+	r.role = leading
+	l.epochStart, l.elected = own.end, own
 	for _, c := range l.cursors {
 		if c.state == replied {
 			r.truncate(c)
@@ -123,8 +127,12 @@ func (r *Replica) HandleFetched(from stream.NodeID, m *pb.Fetched) {
 	c.doublings = 0
 	before := r.log.End()
 	for _, raw := range m.Batches {
+		b := stream.Batch(raw)
+		if len(b) < stream.BatchHeaderSize || b.Base() != r.log.End() {
+			continue
+		}
 		// A leader that can't finish comparing deletes no expired records, so a full disk must not stop it.
-		if b := stream.Batch(raw); len(b) >= stream.BatchHeaderSize && b.Base() == r.log.End() && r.log.AppendToReserve(b, r.onDurable) == nil {
+		if err := r.log.AppendToReserve(b, r.onDurable); err == nil {
 			r.noteRequest(b)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 type cursorState uint8
 
 const (
-	handshaking cursorState = iota // waits for the follower's answer to a Hand
+	handshaking cursorState = iota // waits for the follower's answer to the handshake (a Hand)
 	replied                        // has the answer, which waits until the leader has all committed records
 	truncating                     // has compared the logs, and waits until the follower has cut its log
 	pushing                        // the follower's log is a prefix of the leader's and gets batches
@@ -34,7 +34,7 @@ const pushWindow = 4 << 20
 type cursor struct {
 	replica stream.ReplicaID
 	node    stream.NodeID
-	// eligible, damaged and registered come from the metadata; see Member.
+	// eligible, corrupt and registered come from the metadata; see Member.
 	eligible, corrupt bool
 	registered        uint64
 
@@ -48,13 +48,15 @@ type cursor struct {
 	theirs                                 *logSummary // the follower's log, from its reply until its cut
 	fetching                               bool        // the leader has asked for the batches after its log's end
 	restart                                bool        // see reconcile
-	matched                                bool        // the follower has durably cut its log in this epoch
+	// matched means that the follower has durably cut its log in this epoch. Nothing is committed
+	// until that holds for all members (I2).
+	matched bool
 
 	lane Lane
 	// hasBacklog keeps a follower on the CatchUp lane until the leader has sent it everything once, even from memory.
 	hasBacklog bool
 	deferred   int64         // bytes that the shard has received while the follower was on the CatchUp lane, since its handshake
-	next       stream.Offset // offset of the next batch to send; while cutting, also of the cut
+	next       stream.Offset // offset of the next batch to send; while truncating, also of the cut
 	hole       stream.Offset // if above next, the leader's log lacks the records from next to here
 	inFlight   []sent        // sent, but not acknowledged
 	bytes      int64         // total size of inFlight
@@ -65,8 +67,9 @@ type cursor struct {
 	hwSent, startSent stream.Offset
 
 	// durable is the last durable end that the follower has acknowledged. It counts only if
-	// acked is set, which means that the follower has acknowledged it in this session. highest
-	// is the highest durable end of all sessions.
+	// acked is set, which means that the follower has acknowledged it in this session. Invariant:
+	// then durable <= the leader's log end (I5). highest is the highest durable end of all
+	// sessions, so a follower that later reports less has lost data.
 	durable, highest stream.Offset
 	acked            bool
 	progressAt       time.Duration // when durable increased, or the leader last waited for nothing
@@ -85,10 +88,12 @@ type cursor struct {
 	// Otherwise two followers with full disks would replace each other after each handshake.
 	mustReach stream.Offset
 
-	refusedAt   time.Duration // when the metadata last refused to add this follower; 0 if never
+	refusedAt time.Duration // when the metadata last refused to add this follower; 0 if never
+
+	// A follower that was evicted for stalling is barred from the in-sync set for a while; see barFirst.
 	barredUntil time.Duration
 	barredFor   time.Duration // length of the last bar
-	barredAt    time.Duration
+	barredAt    time.Duration // when the last bar began
 	// isBarStrict means that the follower earned its last bar although it had the longer stall limit of a required replica.
 	isBarStrict bool
 }
@@ -102,16 +107,25 @@ type sent struct {
 // shakeHands begins a new handshake.
 func (c *cursor) shakeHands(r *Replica) {
 	c.state, c.acked = handshaking, false
-	c.sendHandshake, c.sendFetch, c.sendTruncate = true, false, false
+	c.cancelMessages()
+	c.sendHandshake = true
 	c.handshakeAt = r.env.Elapsed()
 	c.stopPushing()
 	c.lane = Recent
 	r.env.PushReady(c.node, Recent, r)
 }
 
+// cancelMessages withdraws the handshake's messages that Fill has not sent yet.
+func (c *cursor) cancelMessages() {
+	c.sendHandshake = false
+	c.sendFetch = false
+	c.sendTruncate = false
+}
+
 // stopPushing forgets which batches are on their way.
 func (c *cursor) stopPushing() {
-	c.inFlight, c.bytes, c.hole = nil, 0, 0
+	c.inFlight, c.bytes = nil, 0
+	c.hole = 0
 	c.generation++
 }
 
@@ -179,7 +193,10 @@ func (r *Replica) HandleReply(from stream.NodeID, m *pb.HandReply) {
 	if (r.role == leading || r.lead.inSync.spare == 0) && missingCommitted(r.summary(), follower) != nil {
 		r.env.Alarm(r, r.node, leaderLacks)
 	}
-	c.state, c.theirs, c.handshakeAt, c.sendFetch, c.fetching, c.sendTruncate = replied, &follower, r.env.Elapsed(), false, false, false
+	c.state, c.theirs = replied, &follower
+	c.handshakeAt = r.env.Elapsed()
+	c.sendFetch, c.fetching = false, false
+	c.sendTruncate = false
 	if r.role == comparing {
 		r.compare()
 	} else {
@@ -210,7 +227,10 @@ func (r *Replica) truncate(c *cursor) {
 		}
 		to, restart = r.log.Start(), true
 	}
-	c.state, c.theirs, c.next, c.restart, c.sendFetch, c.sendTruncate = truncating, nil, to, restart, false, true
+	c.state, c.theirs = truncating, nil
+	c.next, c.restart = to, restart
+	c.sendFetch = false
+	c.sendTruncate = true
 	c.handshakeAt = r.env.Elapsed()
 	r.env.PushReady(c.node, Recent, r)
 }
@@ -227,6 +247,8 @@ func (r *Replica) cursorFor(from stream.NodeID, epoch uint32, replica uint64) *c
 	return nil
 }
 
+// HandleAck notes how far a follower's log is durable, which can commit puts or let the follower join
+// the in-sync set. The first acknowledgement of a session also confirms the cut, so batches can follow.
 func (r *Replica) HandleAck(from stream.NodeID, m *pb.Ack) {
 	r.mu.Lock()
 	defer r.unlock()
@@ -239,14 +261,16 @@ func (r *Replica) HandleAck(from stream.NodeID, m *pb.Ack) {
 	begins := c.state == truncating
 	if begins {
 		if c.sendTruncate {
-			return
+			return // the cut has not been sent yet
 		}
-		c.state, c.matched, c.hwSent = pushing, true, 0
+		c.state, c.matched = pushing, true
+		c.hwSent = 0
 		c.progressAt, c.deferred = now, 0
 		c.hasBacklog = c.next < r.log.End() && r.isFarBehind(c.next)
 	}
 	if !c.acked || durable > c.durable {
-		c.durable, c.acked, c.progressAt = durable, true, now
+		c.durable, c.acked = durable, true
+		c.progressAt = now
 		c.highest = max(c.highest, durable)
 	}
 	i := 0
@@ -274,10 +298,13 @@ func (r *Replica) HandleAck(from stream.NodeID, m *pb.Ack) {
 	r.needTick()
 }
 
+// HandleNack handles a follower's refusal of a message. The leader steps down if the follower knows a
+// newer epoch, resends after a gap, and otherwise starts over with a handshake.
 func (r *Replica) HandleNack(from stream.NodeID, m *pb.Nack) {
 	r.mu.Lock()
 	defer r.unlock()
-	if stream.Kind(m.Error) == stream.Stale && r.lead != nil && stream.Epoch(m.Epoch) == r.epoch && stream.Epoch(m.CurrentEpoch) > r.epoch {
+	isForThisLeader := r.lead != nil && stream.Epoch(m.Epoch) == r.epoch
+	if stream.Kind(m.Error) == stream.Stale && isForThisLeader && stream.Epoch(m.CurrentEpoch) > r.epoch {
 		r.stepDown("another replica was elected")
 		return
 	}
@@ -296,7 +323,8 @@ func (r *Replica) HandleNack(from stream.NodeID, m *pb.Nack) {
 	// The follower's disk is full or damaged, or the follower is closed. Tick repeats the
 	// handshake.
 	c.stopPushing()
-	c.state, c.acked, c.sendHandshake, c.sendFetch, c.sendTruncate = handshaking, false, false, false, false
+	c.state, c.acked = handshaking, false
+	c.cancelMessages()
 	c.handshakeAt = r.env.Elapsed()
 	c.mustReach = min(expected+1, r.log.End())
 	if expected >= r.hw {

@@ -22,12 +22,15 @@ type upstream struct {
 	node    stream.NodeID
 	session uint64 // increases with each handshake; messages of other sessions are ignored (I7)
 
-	replying   bool          // the next FillResponse answers the Hand
-	truncating bool          // the session's cut is not durable yet
-	reconciled bool          // the cut is durable, so the follower accepts batches
-	ackDue     bool          // the next FillResponse acknowledges the durable end, even if it is the same as before
-	acked      stream.Offset // the durable end that was acknowledged last
-	fetched    *pb.Fetched   // the next FillResponse sends it
+	replying   bool // the next FillResponse answers the leader's handshake (a Hand)
+	truncating bool // the session's cut is not durable yet
+	// reconciled means that the cut is durable, so the follower accepts batches. Invariant: while it
+	// is set, the log is a prefix of the leader's (I5), and the leader's epoch is on the disk (I6).
+	reconciled bool
+	ackDue     bool // the next FillResponse acknowledges the durable end, even if it is the same as before
+	// acked is the durable end that was acknowledged last. It never covers a record that is not synced (I2).
+	acked   stream.Offset
+	fetched *pb.Fetched // the next FillResponse sends it
 
 	nacks []nackTo // for any node, not only the leader's
 }
@@ -52,9 +55,10 @@ func (r *Replica) refuse(to stream.NodeID, epoch stream.Epoch, session uint64, k
 	if r.epoch == closed {
 		return
 	}
-	if slices.ContainsFunc(r.up.nacks, func(n nackTo) bool {
+	isSame := func(n nackTo) bool {
 		return n.node == to && n.nack.Session == session && n.nack.Error == pb.ErrorKind(kind) && n.nack.Epoch == uint32(epoch)
-	}) {
+	}
+	if slices.ContainsFunc(r.up.nacks, isSame) {
 		return // one refusal is enough for all messages of a session
 	}
 	if len(r.up.nacks) >= maxNacks {
@@ -131,7 +135,9 @@ func (r *Replica) HandleTruncate(from stream.NodeID, m *pb.Cut) {
 			return
 		}
 		r.log.InheritEpochs(epochs)
-		r.up.truncating, r.up.reconciled, r.up.ackDue = false, true, true
+		r.up.truncating = false
+		r.up.reconciled = true
+		r.up.ackDue = true
 		r.env.ResponseReady(r.up.node, r)
 	}
 	var err error
@@ -197,7 +203,9 @@ func (r *Replica) HandleAppend(from stream.NodeID, m *pb.AppendBatch) {
 			break // still apply the log's start, which frees space on a full disk
 		}
 		r.noteRequest(b)
-		r.unconfirmed = r.unconfirmed && b.Epoch() != r.epoch
+		if b.Epoch() == r.epoch { // the log has caught up with this leader
+			r.unconfirmed = false
+		}
 	}
 	r.learnWatermark(stream.Offset(m.HighWatermark), stream.Offset(m.Start))
 }
@@ -214,7 +222,9 @@ func (r *Replica) HandleWatermark(from stream.NodeID, m *pb.HighWatermark) {
 	r.mu.Lock()
 	defer r.unlock()
 	if r.attached(from, stream.Epoch(m.Epoch), m.Session) && r.up.reconciled {
-		r.unconfirmed = r.unconfirmed && stream.Offset(m.HighWatermark) != r.log.End()
+		if stream.Offset(m.HighWatermark) == r.log.End() {
+			r.unconfirmed = false
+		}
 		r.learnWatermark(stream.Offset(m.HighWatermark), stream.Offset(m.Start))
 	}
 }
@@ -222,11 +232,13 @@ func (r *Replica) HandleWatermark(from stream.NodeID, m *pb.HighWatermark) {
 // learnWatermark applies the leader's high watermark and log start, as far as this log has the
 // records. Expired records are deleted only below the high watermark (I17).
 func (r *Replica) learnWatermark(hw, start stream.Offset) {
-	if hw = min(hw, r.log.End()); hw > r.hw {
+	hw = min(hw, r.log.End())
+	if hw > r.hw {
 		r.hw = hw
 		r.log.SetHW(hw)
 	}
-	if start = min(start, r.hw); start > r.log.Start() {
+	start = min(start, r.hw)
+	if start > r.log.Start() {
 		r.log.TrimTo(start)
 	}
 }
@@ -244,7 +256,8 @@ func (r *Replica) FillResponse(to stream.NodeID, f *pb.AnswerFrame) {
 		}
 	}
 	clear(r.up.nacks[len(kept):])
-	if r.up.nacks = kept; len(kept) == 0 {
+	r.up.nacks = kept
+	if len(kept) == 0 {
 		r.up.nacks = nil
 	}
 	if r.role != following || r.up.node != to || r.adopting {
@@ -256,7 +269,8 @@ func (r *Replica) FillResponse(to stream.NodeID, f *pb.AnswerFrame) {
 		return
 	}
 	if r.up.fetched != nil {
-		f.Fetched, r.up.fetched = append(f.Fetched, r.up.fetched), nil
+		f.Fetched = append(f.Fetched, r.up.fetched)
+		r.up.fetched = nil
 	}
 	if !r.up.reconciled {
 		return

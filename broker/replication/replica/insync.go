@@ -8,7 +8,8 @@ import (
 	"shardstream/stream"
 )
 
-// This file has how a leader changes its shard's in-sync set and spare.
+// This file has how a leader changes its shard's in-sync set and spare. The leader describes its
+// followers as candidates, nextInSync picks the next set, and the leader proposes that set to the metadata.
 
 // changeInSync proposes the next change, if one is due.
 func (r *Replica) changeInSync() {
@@ -50,7 +51,8 @@ func (r *Replica) changeInSync() {
 	for _, c := range l.cursors {
 		// A member that was replaced is not barred: the set has its minimum size, and may need
 		// the replica again soon.
-		if added != 0 || !slices.Contains(l.inSync.members, c.replica) || slices.Contains(set, c.replica) || !c.eligible {
+		isEvicted := slices.Contains(l.inSync.members, c.replica) && !slices.Contains(set, c.replica)
+		if added != 0 || !isEvicted || !c.eligible {
 			continue
 		}
 		// A required replica may stall for so long that a new handshake has reset acked.
@@ -66,21 +68,25 @@ func (r *Replica) changeInSync() {
 // propose proposes a change of the shard's current version. Tick repeats it until the version changes.
 func (r *Replica) propose(p *pb.InSyncChange) {
 	l := r.lead
-	p.StreamId, p.Shard, p.Epoch, p.Version = uint64(r.key.Shard.Stream), r.key.Shard.Number, uint32(r.epoch), l.version
+	p.StreamId, p.Shard = uint64(r.key.Shard.Stream), r.key.Shard.Number
+	p.Epoch, p.Version = uint32(r.epoch), l.version
 	l.pending, l.proposedAt = p, r.env.Elapsed()
 	r.env.ProposeInSync(r, p)
 }
 
 // candidates appends a description of each other replica to a list.
 func (r *Replica) candidates(others []candidate, now time.Duration) []candidate {
-	l, end, tolerance := r.lead, r.log.End(), r.env.Tolerance()
+	l := r.lead
+	end, tolerance := r.log.End(), r.env.Tolerance()
 	waiting := r.hw < end || r.view.Sealing // the leader needs the durable end of each member
 	awake := min(now, l.tickedAt+TickEvery) // now, without a pause of this process
 	for _, c := range l.cursors {
 		member := slices.Contains(l.inSync.members, c.replica)
-		barred, outlier, limit := r.isBarred(c, now), r.isOutlier(c), stallLimit
+		barred, outlier := r.isBarred(c, now), r.isOutlier(c)
+		limit := stallLimit
 		if barred && r.isRequired(c, now) { // with the usual limit, a slow disk would keep joining and leaving
-			barred, outlier, limit = false, false, lagLimit
+			barred, outlier = false, false
+			limit = lagLimit
 		}
 		stalls := (!c.acked || c.durable < end) && awake-c.progressAt >= max(limit, tolerance)
 		o := candidate{

@@ -58,14 +58,17 @@ const (
 // A committed or failed waiter moves to Replica.done, and unlock runs its callback without the lock. A waiter has no
 // timeout of its own. See "The write path" in DESIGN.md.
 type leadership struct {
-	stranded   bool          // in the last view
-	restarting bool          // see skipTo
-	epochStart stream.Offset // the log's end at the election, or after the comparison
-	elected    logSummary    // the log at that time
+	stranded   bool // in the last view
+	restarting bool // see skipTo
+	// epochStart is the log's end at the election, or after the comparison. An earlier leader may have
+	// committed any record below it, so a follower needs all those records to join (I9).
+	epochStart stream.Offset
+	elected    logSummary // the log at that time
 	// electedAt is when the epoch became durable. fetchedAt is that time, or when the last fetched batch came.
 	electedAt, fetchedAt time.Duration
 	version              uint64 // the shard's version that inSync is from
-	inSync               quorum
+	// inSync is the metadata's quorum. Nothing is committed while it has fewer than MinInSync members (I1).
+	inSync quorum
 	// next is the quorum that the leader is changing to, and has no members if there is none. A commit
 	// needs both quorums. Once it is proposed, next stays until the leader reads the outcome from the
 	// metadata. A refusal is not enough, because an earlier attempt of the same proposal may have
@@ -76,14 +79,14 @@ type leadership struct {
 	pending    *pb.InSyncChange // proposed, with an unknown outcome; nil if there is none
 	proposedAt time.Duration
 
-	cursors  []*cursor
-	late     *cursor // the member that may get batches late, or nil; see late.go
+	cursors  []*cursor // one for each other replica, whether it is a member or not
+	late     *cursor   // the member that may get batches late, or nil; see late.go
 	tickedAt time.Duration
 	tickedHW stream.Offset // the high watermark at tickedAt
 
 	trimTo, trimAt stream.Offset // see TrimTo; trimTo is 0 if no trim waits
 
-	first, last *waiter       // puts that are not committed, in the order of their offsets
+	first, last *waiter       // puts that are not committed, sorted by end; each end is above Replica.hw
 	uncommitted int64         // bytes of these puts
 	copyEnd     stream.Offset // the end of the last batch with origins that this leader has appended
 }
@@ -166,7 +169,8 @@ func (l *leadership) setView(r *Replica, v View) {
 			c.doublings = 0
 			c.shakeHands(r)
 		}
-		c.eligible, c.corrupt, c.registered = m.Eligible, m.Corrupt, m.Incarnation
+		c.eligible, c.corrupt = m.Eligible, m.Corrupt
+		c.registered = m.Incarnation
 		kept = append(kept, c)
 	}
 	l.cursors = kept
@@ -212,7 +216,8 @@ func (l *leadership) fail(r *Replica, err error) {
 		l.last.next = r.done
 		r.done = l.first
 	}
-	l.first, l.last, l.uncommitted = nil, nil, 0
+	l.first, l.last = nil, nil
+	l.uncommitted = 0
 }
 
 // needTick makes Env call Tick, if this replica leads and is not ticking yet.
@@ -286,25 +291,32 @@ func (r *Replica) advance() {
 	r.hw = hw
 	r.log.SetHW(hw)
 	r.wakeWatches()
-	before := r.done
-	var last *waiter
-	for w := l.first; w != nil && w.end <= hw; w = w.next {
-		l.uncommitted -= w.bytes
-		last = w
-	}
-	if last != nil {
-		r.done = l.first
-		if l.first = last.next; l.first == nil {
-			l.last = nil
-		}
-		last.next = before
-	}
+	l.release(r, hw)
 	for _, c := range l.cursors {
 		if c.state == pushing {
 			r.env.WatermarkReady(c.node, c.lane, r)
 		}
 	}
 	r.seal()
+}
+
+// release moves the waiters that end at or before the high watermark to r.done.
+func (l *leadership) release(r *Replica, hw stream.Offset) {
+	var last *waiter
+	for w := l.first; w != nil && w.end <= hw; w = w.next {
+		l.uncommitted -= w.bytes
+		last = w
+	}
+	if last == nil {
+		return
+	}
+	rest := last.next
+	last.next = r.done
+	r.done = l.first
+	l.first = rest
+	if rest == nil {
+		l.last = nil
+	}
 }
 
 type AppendOptions struct {

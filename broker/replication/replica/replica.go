@@ -6,6 +6,14 @@
 // (Log) and the node (Env). Methods never wait for another node, and wait for the disk only to read
 // records. The metadata decides which replica leads; SetView delivers that decision.
 //
+// These terms recur:
+//   - An epoch is one leadership of the shard. A replica adopts an epoch by making it durable.
+//   - A member is a replica in the in-sync set. The spare is how many members a commit need not
+//     wait for: 0, or 1 with --acknowledge two.
+//   - The high watermark is the offset below which all records are committed.
+//   - A cut is a truncation of a follower's log, which makes that log a prefix of the leader's.
+//   - A repeat is a client's or a gateway's retry of a put.
+//
 // The package keeps this invariant: each committed record is on the disks of the metadata's in-sync
 // set, except for as many members as the shard's spare (I2, I3). So the metadata can elect any member,
 // which then compares its log with that many others.
@@ -185,14 +193,17 @@ type Replica struct {
 	env         Env
 	onDurable   func(error) // r.durable, made once because each method value is an allocation
 
-	mu       invariants.Mutex // guards the fields below; see checker
-	view     View
-	viewAt   time.Duration // when the view's epoch began, or its sealing
-	role     role
-	epoch    stream.Epoch // the adopted epoch, or the epoch being adopted
-	adopting bool         // epoch is not durable yet
-	// hw is the high watermark as far as this replica knows it. All records below it are
-	// committed (I12). It never decreases in a process.
+	mu     invariants.Mutex // guards the fields below; see checker
+	view   View
+	viewAt time.Duration // when the view's epoch began, or its sealing
+	role   role
+	// epoch is the adopted epoch, or the epoch being adopted. Invariant: it never decreases, and
+	// log.Epoch() <= epoch (I6).
+	epoch    stream.Epoch
+	adopting bool // epoch is not durable yet, so the replica neither leads nor responds in it
+	// hw is the high watermark as far as this replica knows it. All records below it are committed,
+	// and readers see no others (I12). Invariant: hw <= log.End(), and hw never decreases in a
+	// process, so no cut goes below it (I7).
 	hw      stream.Offset
 	ticking bool     // Env calls Tick
 	hedging bool     // Env calls Hedge
@@ -206,8 +217,12 @@ type Replica struct {
 	// recalled has the epoch that this replica has begun to fetch from a follower. It does so once for each.
 	recalled map[stream.ReplicaID]stream.Epoch
 
-	up    upstream    // used while following
-	lead  *leadership // nil unless comparing or leading
+	up upstream // used while following
+	// lead is nil unless the replica is comparing or leading. While it is set, the log's end never
+	// decreases, and epoch is on the disk and was first adopted by this process (I4, I6).
+	lead *leadership
+	// dedup has the recent batches of the log. Each append and each cut updates it, on followers
+	// too, so it is complete after a failover (I22).
 	dedup dedupTable
 
 	saving atomic.Int32 // the share that compression saved in the last read; the next read asks the log for that much less
@@ -376,8 +391,11 @@ func (r *Replica) Behind() bool {
 
 // stalled returns how long an elected replica has kept puts or readers waiting, or 0.
 func (r *Replica) stalled() time.Duration {
-	switch l := r.lead; {
-	case r.view.Leader != r.key.Replica || r.view.Epoch != r.epoch:
+	l := r.lead
+	isElected := r.view.Leader == r.key.Replica && r.view.Epoch == r.epoch
+	switch {
+	case !isElected:
+		return 0
 	case r.role != leading, r.hw < l.epochStart, r.view.Sealing:
 		return r.env.Elapsed() - r.viewAt
 	case l.first != nil:

@@ -14,7 +14,8 @@ import (
 //     a truncation from it. In unpin, a checkpoint makes those durable in segments or shared files.
 //   - Retired: commit has written a manifest that begins at a later file, so recovery no longer reads it.
 //
-// See "Journal checkpoints" in DESIGN.md for the order of the steps, and shutdown.go for the checkpoint after Close.
+// Replicas may change during a checkpoint, so a replay can meet entries that the manifest already includes.
+// replicaMeta.lastTruncation makes that harmless. See shutdown.go for the checkpoint after Close.
 
 // parallelSyncs is the number of files that a checkpoint, the flusher or the mover works on at a time. The file system
 // combines syncs that overlap.
@@ -38,11 +39,15 @@ func (l *Log) checkpointIfDue() {
 	if l.journal.err() != nil {
 		return
 	}
-	if l.gaveUp.Swap(false) && l.checkpoint(0) != nil {
-		l.gaveUp.Store(true)
+	if l.gaveUp.Swap(false) {
+		if err := l.checkpoint(0); err != nil {
+			l.gaveUp.Store(true)
+		}
 	}
-	if l.inherited.Swap(false) && l.checkpoint(l.cfg.JournalBudget) != nil {
-		l.inherited.Store(true)
+	if l.inherited.Swap(false) {
+		if err := l.checkpoint(l.cfg.JournalBudget); err != nil {
+			l.inherited.Store(true)
+		}
 	}
 	// The journal's budget can exceed the reserve, so the journal must reuse its files early.
 	if len(l.journal.filesNow()) > 2 && l.inReserve.Swap(false) {
@@ -209,14 +214,20 @@ func (l *Log) manifestVersion() uint32 {
 	return formatVersion
 }
 
+// metaLocked returns the replica's entry for a manifest.
 func (r *Replica) metaLocked() replicaMeta {
 	if r.beforeTruncation != nil {
 		return *r.beforeTruncation // recovery replays the cut from the journal
 	}
 	m := replicaMeta{
-		key: r.key, hw: r.hwLocked(), epoch: r.epoch, start: r.start, end: r.end, startMs: r.startMs, lastMs: r.lastMs,
+		key: r.key, epoch: r.epoch,
+		start: r.start, end: r.end, hw: r.hwLocked(),
+		startMs: r.startMs, lastMs: r.lastMs,
 		lastTruncation: max(r.lastTruncation, r.log.lastLost),
-		epochs:         slices.Clone(r.epochs), holes: slices.Clone(r.holes), corruption: slices.Clone(r.corruption), segs: slices.Clone(r.segs),
+		epochs:         slices.Clone(r.epochs),
+		holes:          slices.Clone(r.holes),
+		corruption:     slices.Clone(r.corruption),
+		segs:           slices.Clone(r.segs),
 	}
 	m.flushed = r.spilled
 	// Describe the last segment as of its latest sync. Recovery takes the unsynced
@@ -227,8 +238,10 @@ func (r *Replica) metaLocked() replicaMeta {
 		if r.synced.end <= last.base {
 			m.segs = m.segs[:len(m.segs)-1]
 		} else {
-			last.end, last.bytes, last.lastMs = r.synced.end, r.synced.bytes, r.synced.lastMs
-			last.batchBytes, last.untried, last.endsInsideBlock = r.synced.batchBytes, r.synced.untried, r.synced.endsInsideBlock
+			last.end, last.lastMs = r.synced.end, r.synced.lastMs
+			last.bytes, last.batchBytes = r.synced.bytes, r.synced.batchBytes
+			last.untried = r.synced.untried
+			last.endsInsideBlock = r.synced.endsInsideBlock
 		}
 	}
 	m.flushed = min(m.flushed, m.end)

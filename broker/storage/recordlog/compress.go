@@ -13,7 +13,8 @@ import (
 )
 
 // The compressor is the goroutine that rewrites the segments whose batches were stored plain: by a busy broker, by an
-// earlier release, or without the stream's compression. See "Compressed blocks" in DESIGN.md.
+// earlier release, or without the stream's compression. Such batches are untried. It works only while the CPU and the
+// disk have time, or the disk is low on space. Its pauses limit it to a quarter of a core.
 
 const (
 	// compressTicks is the pause between two rounds, and how long an active segment must have been without new records.
@@ -22,7 +23,9 @@ const (
 	compressPause = 3
 	// A rewrite needs untried batches of at least leastUntried bytes, and of one byte in sealedShare or activeShare of
 	// the segment. An active segment needs more, because it may need further rewrites.
-	leastUntried, sealedShare, activeShare = 2 * pageSize, 8, 3
+	leastUntried = 2 * pageSize
+	sealedShare  = 8
+	activeShare  = 3
 	// probes is the number of blocks by which the compressor judges whether a segment can shrink.
 	probes = 4
 	// A rewrite must save one byte in leastGain.

@@ -7,8 +7,9 @@ import (
 	"shardstream/stream"
 )
 
-// Only the batches themselves state their unpacked size. So a replica tallies in memory what headers and the gateways'
-// compression make of the batches that it appends, and takes samples of those from before the start.
+// This file estimates how large a range of records is without the gateways' compression. Only each batch
+// states its uncompressed size. So a replica sums up in memory the batches that it appends, and reads
+// samples of those that it had before the process started. Samples can miss a few large records.
 
 const (
 	talliesPerSegment = 4
@@ -18,15 +19,18 @@ const (
 
 // compressionTally sums up consecutive batches. Its average also stands for the records up to the next tally.
 type compressionTally struct {
-	base, end           stream.Offset
-	uncompressed, saved int64
-	headers             int64 // the part of uncompressed that is neither data nor partition keys
-	firstMs             int64
+	base, end    stream.Offset
+	uncompressed int64 // size of the batches without the gateways' compression
+	saved        int64 // how much smaller that compression has made them
+	headers      int64 // the part of uncompressed that is neither data nor partition keys
+	firstMs      int64
 }
 
 func (t *compressionTally) add(b stream.Batch) {
 	n := b.UncompressedLen()
-	t.end, t.uncompressed, t.saved = b.End(), t.uncompressed+int64(n), t.saved+int64(max(0, n-len(b)))
+	t.end = b.End()
+	t.uncompressed += int64(n)
+	t.saved += int64(max(0, n-len(b)))
 	t.headers += int64(n - b.DataBytes())
 }
 
@@ -35,7 +39,8 @@ type compressionTallies []compressionTally
 
 // around returns the index of the first tally that begins after o, and that tally's base.
 func (ts compressionTallies) around(o stream.Offset) (next int, base stream.Offset) {
-	if next = sort.Search(len(ts), func(i int) bool { return ts[i].base > o }); next < len(ts) {
+	next = sort.Search(len(ts), func(i int) bool { return ts[i].base > o })
+	if next < len(ts) {
 		return next, ts[next].base
 	}
 	return next, ^stream.Offset(0)
@@ -59,7 +64,8 @@ func (ts compressionTallies) correctionAt(o stream.Offset, m measure) (bytes flo
 func (r *Replica) tallyLocked(b stream.Batch) {
 	if n := len(r.tallies); n > 0 {
 		t := &r.tallies[n-1]
-		if t.end == b.Base() && t.uncompressed < r.log.cfg.SegmentSize/talliesPerSegment && b.Arrival()-t.firstMs < r.segmentAge().Milliseconds() {
+		hasRoom := t.uncompressed < r.log.cfg.SegmentSize/talliesPerSegment
+		if t.end == b.Base() && hasRoom && b.Arrival()-t.firstMs < r.segmentAge().Milliseconds() {
 			t.add(b)
 			return
 		}
@@ -83,7 +89,8 @@ func (r *Replica) Sample(from, to stream.Offset, mayRead func() bool) bool {
 	for o := from; o < to; o += stride + 1 {
 		r.mu.Lock()
 		next, limit := r.tallies.around(o)
-		isKnown, gen := next > 0 && o < r.tallies[next-1].end+stride/2, r.gen
+		isKnown := next > 0 && o < r.tallies[next-1].end+stride/2
+		gen := r.gen
 		r.mu.Unlock()
 		if isKnown {
 			continue
@@ -102,6 +109,7 @@ func (r *Replica) Sample(from, to stream.Offset, mayRead func() bool) bool {
 	return true
 }
 
+// addSample adds a tally of batches, unless a truncation or another tally has come first.
 func (r *Replica) addSample(batches []stream.Batch, gen uint32) {
 	t := compressionTally{base: batches[0].Base(), firstMs: batches[0].Arrival()}
 	for _, b := range batches {

@@ -91,7 +91,8 @@ func (l *Log) makeRoom() error {
 	for _, r := range l.Replicas() {
 		r.mu.Lock()
 		if r.smallLocked() {
-			small, smallBytes = append(small, r), smallBytes+r.unspilled
+			small = append(small, r)
+			smallBytes += r.unspilled
 		} else if r.unspilled > 0 {
 			large = append(large, load{r, r.unspilled})
 		}
@@ -196,8 +197,10 @@ func (l *Log) deleteFiles(r *Replica) {
 	r.mu.Lock()
 	r.dropRecentLocked(len(r.recent))
 	segs := r.segs
-	r.segs, r.dirty, r.dirtyFile, r.corruption = nil, false, 0, nil
-	r.truncatedAway, r.overlong, r.beforeTruncation = nil, 0, nil
+	r.segs, r.corruption = nil, nil
+	r.dirty, r.dirtyFile = false, 0
+	r.truncatedAway, r.beforeTruncation = nil, nil
+	r.overlong = 0
 	r.mu.Unlock()
 	for _, s := range own(segs) {
 		l.cache.forget(s.id(r.key))
@@ -258,7 +261,8 @@ func (l *Log) deleteBelowLogged(r *Replica) {
 		n++
 	}
 	trimmed := r.segs[:n]
-	if r.segs = slices.Clone(r.segs[n:]); len(r.segs) == 0 {
+	r.segs = slices.Clone(r.segs[n:])
+	if len(r.segs) == 0 {
 		r.dirty, r.dirtyFile = false, 0
 	}
 	r.mu.Unlock()
@@ -297,7 +301,8 @@ func (l *Log) evict() {
 	}
 	// The oldest run can stay for ever. So look at the later runs too, whenever their number has doubled.
 	kept := cached[n:]
-	if l.fewestCached = min(l.fewestCached, len(kept)); len(kept) > 2*l.fewestCached {
+	l.fewestCached = min(l.fewestCached, len(kept))
+	if len(kept) > 2*l.fewestCached {
 		kept = slices.DeleteFunc(slices.Clone(kept), cachedRun.isEmpty)
 		l.fewestCached = len(kept)
 	}

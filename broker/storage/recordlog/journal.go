@@ -24,7 +24,7 @@ type op struct {
 	end      stream.Offset
 	gen      uint32 // Replica.gen at the append; after a cut, the op must not move the durable end
 	batch    stream.Batch
-	pos      int
+	pos      int // of the batch in its frame's payload
 	blockLen int // see entry
 	done     func(error)
 }
@@ -32,7 +32,8 @@ type op struct {
 func (o *op) entry() entry {
 	e := entry{key: o.key, typ: o.typ, epoch: o.epoch, base: o.base, end: o.end}
 	if o.batch != nil {
-		e.crc, e.pos, e.len = o.batch.CRC(), uint32(o.pos), uint32(len(o.batch))
+		e.crc = o.batch.CRC()
+		e.pos, e.len = uint32(o.pos), uint32(len(o.batch))
 		e.blockLen = uint32(o.blockLen)
 	}
 	return e
@@ -76,15 +77,16 @@ type journal struct {
 	catchUp  catchUpMeter
 
 	// After Open, only the writer changes these fields.
-	uuid   [16]byte
-	file   vfs.File
-	seq    uint64
-	empty  atomic.Bool // the last frame holds at most hints, or there is no frame yet
-	size   int64
+	uuid [16]byte // identifies the journal, so that frames of another one are never replayed
+	file vfs.File // the active file, which is the last of files
+	seq  uint64   // its number
+	size int64    // its size
+	// pos is where the next frame begins in file. It is a page boundary, so no write touches a sector with durable data.
 	pos    int64
-	frame  uint64 // number of the last frame
-	prev   uint32 // checksum of the last frame's head
-	synced uint64 // highest frame known to be durable
+	frame  uint64      // number of the last frame; a durable frame's number is never reused
+	prev   uint32      // checksum of the last frame's head
+	synced uint64      // highest frame known to be durable; at most frame
+	empty  atomic.Bool // the last frame holds at most hints (high watermarks), or there is no frame yet
 	hints  []*Replica
 }
 
@@ -222,7 +224,8 @@ func (j *journal) take(wantEmpty bool) (b *frameBuf, closed bool) {
 	if len(j.fill.ops) == 0 && !wantEmpty {
 		return nil, j.closing
 	}
-	b, j.fill, j.other = j.fill, j.other, nil
+	b = j.fill
+	j.fill, j.other = j.other, nil
 	n := 0
 	for n < len(j.waiting) && j.fill.hasRoom(len(j.waiting[n].batch)) {
 		j.fill.add(j.waiting[n])
@@ -286,8 +289,8 @@ func (j *journal) run() {
 			continue
 		}
 		j.complete(b)
-		// Let the woken callers append before the next frame begins. Yielding halves the number of
-		// frames under load (see DESIGN.md).
+		// Let the woken callers append before the next frame begins. With 16 appenders on two cores,
+		// that doubles the appends per frame, from about 6.5 to 13. Without others, it delays nobody.
 		runtime.Gosched()
 	}
 }

@@ -11,6 +11,14 @@
 // a trim, cut or drop removes it, even after a crash. If the disk has damaged
 // the batch, Read returns an error (I2, I13, I14, I15).
 //
+// These terms recur:
+//   - A frame is one group commit of the journal (frame.go).
+//   - A replica's unflushed tail is its batches that only the journal and the memory have. A spill
+//     writes them to a segment (spill.go), or as a piece to a shared file (shared.go).
+//   - A block is consecutive batches that are compressed together (encode.go).
+//   - The manifest lists the replicas and their segments as of the last checkpoint (manifest.go).
+//   - A cut removes a replica's newest batches, a trim its oldest ones, and a drop the whole replica.
+//
 // DESIGN.md describes the design and the rules of recovery.
 package recordlog
 
@@ -236,9 +244,17 @@ func Open(cfg Config) (_ *Log, err error) {
 	}
 	cfg = cfg.withDefaults()
 	l := &Log{
-		cfg: cfg, fs: cfg.FS, logger: cfg.Logger, stop: make(chan struct{}), flushNow: make(chan struct{}, 1),
-		unlinkNow: make(chan struct{}, 1), checkNow: make(chan struct{}, 1), flushMu: make(semaphore, 1), checkpointMu: make(semaphore, 1),
-		registry: newRegistry(), dirtyDirs: map[string]bool{}, recheckNow: make(chan struct{}, 1), foldersMu: make(semaphore, 1),
+		cfg: cfg, fs: cfg.FS, logger: cfg.Logger,
+		registry:     newRegistry(),
+		dirtyDirs:    map[string]bool{},
+		stop:         make(chan struct{}),
+		flushNow:     make(chan struct{}, 1),
+		checkNow:     make(chan struct{}, 1),
+		unlinkNow:    make(chan struct{}, 1),
+		recheckNow:   make(chan struct{}, 1),
+		flushMu:      make(semaphore, 1),
+		checkpointMu: make(semaphore, 1),
+		foldersMu:    make(semaphore, 1),
 	}
 	l.io = iosched.New(l.isFlushUrgent)
 	l.compression.isOffline.Store(cfg.Offline)
@@ -249,7 +265,8 @@ func Open(cfg Config) (_ *Log, err error) {
 	l.cache = newSegCache(l, cfg.MaxOpenFiles)
 	l.journal = &journal{
 		log: l, fill: &frameBuf{}, other: &frameBuf{}, keep: map[uint64]bool{},
-		starved: make(chan struct{}), wake: make(chan struct{}, 1), freed: make(chan struct{}, 1), prepare: make(chan struct{}, 1),
+		starved: make(chan struct{}),
+		wake:    make(chan struct{}, 1), freed: make(chan struct{}, 1), prepare: make(chan struct{}, 1),
 	}
 	l.journal.empty.Store(true)
 	l.scan = fullScan{wanted: make(chan struct{}, 1), complete: make(chan struct{})}

@@ -70,7 +70,8 @@ func (l *Log) probe(folder string, size int64) error {
 		if writesZeros {
 			err = allocate(file, size)
 		}
-		if err = cmp.Or(err, file.Close()); writesZeros && vfs.IsFull(err) {
+		err = cmp.Or(err, file.Close())
+		if writesZeros && vfs.IsFull(err) {
 			written, _ := l.fs.Stat(name) // after an error, the size is 0
 			l.probeBackoff.Store(written.Size / probeBytesPerCheck)
 		}

@@ -89,7 +89,8 @@ func (l *Log) resumePurge() {
 func (l *Log) eraseIfDue(stop <-chan struct{}) error {
 	p := &l.purges
 	asked := p.asked.Load()
-	if p.wait--; asked == p.done {
+	p.wait--
+	if asked == p.done { // nothing waits for an erasure
 		p.wait = max(p.wait, purgeTicks)
 	}
 	if p.wait > 0 {
@@ -107,7 +108,8 @@ func (l *Log) eraseIfDue(stop <-chan struct{}) error {
 	p.wait = purgeGap
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.done = asked; p.asked.Load() != asked {
+	p.done = asked
+	if p.asked.Load() != asked { // another purge has come meanwhile
 		return nil
 	}
 	if !p.hasDropped {
@@ -119,6 +121,7 @@ func (l *Log) eraseIfDue(stop <-chan struct{}) error {
 	return l.fs.Remove(l.purgePath()) // if the file stays, the next start erases again
 }
 
+// erase replaces each file that can have purged or trimmed batches.
 func (l *Log) erase(stop <-chan struct{}) error {
 	if l.DiskFull() { // the journal needs its standby files
 		return errFull

@@ -37,10 +37,13 @@ func (l *Log) reclaim(stop <-chan struct{}) error {
 	room := l.roomToMove()
 	l.shared.mu.Lock()
 	for _, n := range slices.Sorted(maps.Keys(l.shared.files)) {
-		if room -= needed[n]; room < 0 {
+		room -= needed[n]
+		if room < 0 {
 			break
 		}
-		if gain += l.shared.files[n].size - l.shared.files[n].punched - needed[n]; gain > best {
+		file := l.shared.files[n]
+		gain += file.size - file.punched - needed[n]
+		if gain > best {
 			best, below = gain, n+1
 		}
 	}
@@ -109,7 +112,8 @@ func pagesBetween(pieces []extent, fileSize int64) (gaps []extent, size int64) {
 	var from int64
 	for _, p := range append(pieces, extent{fileSize, fileSize}) {
 		if to := min(p.from, fileSize) / pageSize * pageSize; from < to {
-			gaps, size = append(gaps, extent{from, to}), size+to-from
+			gaps = append(gaps, extent{from, to})
+			size += to - from
 		}
 		from = max(from, roundUp(p.to))
 	}

@@ -13,6 +13,12 @@ import (
 	"shardstream/stream"
 )
 
+// Recovery rebuilds each replica from the manifest, and from the journal's frames after it.
+//
+// A frame is lost if it was durable, but both copies of its directory are unreadable. It may have held
+// batches, or a truncation (a cut), of any replica. So all replicas become suspect, until a later batch
+// proves that a replica has lost nothing. reconcile reports the remaining suspicions as corruption.
+
 // rebuilt is a replica during recovery: its manifest entry plus the journal
 // entries replayed so far.
 type rebuilt struct {
@@ -25,9 +31,9 @@ type rebuilt struct {
 
 	// suspect is set if an unreadable frame may have held batches of this replica.
 	suspect      bool
-	suspectEnd   stream.Offset
-	suspectEpoch stream.Epoch // epoch of the record before suspectEnd; 0 if there is none
-	suspectAt    Corruption
+	suspectEnd   stream.Offset // the log's end before that frame
+	suspectEpoch stream.Epoch  // epoch of the record before suspectEnd; 0 if there is none
+	suspectAt    Corruption    // what to report if the suspicion stays
 	// A lost frame may also have held a cut, if the replica has adopted a newer epoch than that of its
 	// last record. Such a cut is at or after suspectHW (I7).
 	suspectTruncation bool
@@ -40,7 +46,7 @@ type pendingBatch struct {
 	file    int   // index in journalScan.files
 	pos     int64 // byte position in the file
 	arrival int64
-	lost    bool
+	lost    bool // the batch fails its checksum
 }
 
 // state holds what recovery reads from a data directory before it changes any
@@ -58,9 +64,9 @@ type state struct {
 	fileHas  map[uint64]uint64    // number of the first frame in each non-empty journal file
 	frame    uint64               // number of the last frame
 	lastLost uint64               // number of the last frame that is wholly unreadable
-	crc      uint32
-	failed   error // a failed read that makes a replayed cut remove too much
-	endPos   int64 // file position after the last frame
+	crc      uint32               // checksum of the last frame
+	failed   error                // a failed read that makes a replayed cut remove too much
+	endPos   int64                // file position after the last frame
 }
 
 // loadState reads the manifest and the journal. It returns nil for a new
@@ -84,7 +90,8 @@ func loadState(fsys vfs.FS, dir string, sync bool) (_ *state, err error) {
 	if s.scan, err = openScan(fsys, journal, m.uuid, m.firstFile, sync); err != nil {
 		return nil, err
 	}
-	s.scan.report, s.scan.onFrame, s.scan.onLost = &s.report, s.applyFrame, s.applyLost
+	s.scan.report = &s.report
+	s.scan.onFrame, s.scan.onLost = s.applyFrame, s.applyLost
 	s.report.ManifestCopies = copies
 	if s.frame, s.crc, err = s.scan.walk(m.firstFrame); err != nil {
 		return nil, errors.Join(err, s.scan.close())
@@ -136,6 +143,7 @@ func (s *state) addFrame(seq, frame uint64) {
 	}
 }
 
+// applyFrame replays the entries of a frame whose directory is intact.
 func (s *state) applyFrame(f *scannedFrame) {
 	s.addFrame(f.file.seq, f.h.frame)
 	s.endPos = f.pos + int64(f.h.length)
@@ -224,7 +232,8 @@ func (r *rebuilt) applyRestart(at stream.Offset, frame uint64) {
 		return
 	}
 	r.meta = replicaMeta{key: r.meta.key, epoch: r.meta.epoch, start: at, flushed: at, end: at, hw: at, lastTruncation: frame}
-	r.truncated, r.end, r.suspect, r.listed = true, at, false, 0
+	r.truncated, r.suspect = true, false
+	r.end, r.listed = at, 0
 }
 
 func (m *replicaMeta) acceptLoss(hole stream.OffsetRange) {
@@ -245,8 +254,12 @@ func (r *rebuilt) applyTruncation(to stream.Offset, frame uint64) {
 		r.end = max(m.end, to) // a queued cut may have lowered m.end further
 		return
 	}
-	m.lastTruncation, r.truncated, r.listed = frame, true, min(r.listed, to)
-	m.flushed, m.end, m.hw, r.end = min(m.flushed, to), min(m.end, to), min(m.hw, to), to
+	m.lastTruncation, r.truncated = frame, true
+	r.listed = min(r.listed, to)
+	r.end = to
+	m.flushed = min(m.flushed, to)
+	m.end = min(m.end, to)
+	m.hw = min(m.hw, to)
 	m.holes, m.corruption = truncateRanges(m.holes, m.corruption, to)
 	for len(m.epochs) > 0 && m.epochs[len(m.epochs)-1].First >= to {
 		m.epochs = m.epochs[:len(m.epochs)-1]
@@ -284,8 +297,10 @@ func (s *state) applyLost(frame, last uint64, file string, pos, bytes int64) {
 			r.suspectTruncation = r.suspectTruncation || r.meta.epoch > r.suspectEpoch
 			continue
 		}
-		r.suspect, r.suspectEnd, r.suspectEpoch = true, r.end, r.lastEpoch()
-		r.suspectTruncation, r.suspectHW = r.meta.epoch > r.suspectEpoch, r.meta.hw
+		r.suspect = true
+		r.suspectEnd, r.suspectEpoch = r.end, r.lastEpoch()
+		r.suspectTruncation = r.meta.epoch > r.suspectEpoch
+		r.suspectHW = r.meta.hw
 		if frame <= r.known { // the manifest has the result of any cut in the frame
 			r.suspectHW = r.end
 		}

@@ -46,27 +46,30 @@ type Replica struct {
 
 	mu invariants.Mutex // see checker
 	// These fields hold the logical state. Invariant: start <= durable <= end.
-	dropped          bool         // calls fail with NotFound
-	removed          bool         // the drop is queued in the journal, so manifests omit the replica
-	gen              uint32       // counts cuts and calls of Restart
-	durableGen       uint32       // gen of the last durable cut or Restart
-	epoch            stream.Epoch // highest epoch whose adoption is durable
-	adopting         stream.Epoch // highest epoch passed to Adopt
+	dropped    bool   // calls fail with NotFound
+	removed    bool   // the drop is queued in the journal, so manifests omit the replica
+	gen        uint32 // counts cuts and calls of Restart
+	durableGen uint32 // gen of the last durable cut or Restart; at most gen
+	// epoch is the highest epoch whose adoption is durable. It never decreases (I6), and no batch has a higher one.
+	epoch stream.Epoch
+	// adopting is the highest epoch passed to Adopt. While it is above epoch, the replica takes no batch.
+	adopting stream.Epoch
+	// epochs has the first offset of each epoch that has batches. Both epochs and offsets increase.
 	epochs           []EpochStart
-	start            stream.Offset
-	logged           stream.Offset // last log start recorded in the journal or the manifest
-	durable          stream.Offset
-	end              stream.Offset
-	hw               stream.Offset // high watermark from SetHW; only a hint
-	hinted           bool          // the replica is in hintQueue
-	startMs          int64         // arrival time (Unix ms) of the batch at start; 0 if unknown
-	lastMs           int64         // arrival time (Unix ms) of the newest batch, even if trimmed; 0 if none
-	lastMsUnsure     bool          // after a cut, lastMs is only an upper bound
-	examined         bool          // Intact need not verify the segments again
-	leaving          bool          // SetAside has begun
-	holes            []stream.OffsetRange
-	corruption       []Corruption
-	unreadableRanges []unreadableRange
+	start            stream.Offset        // first visible offset
+	logged           stream.Offset        // last log start recorded in the journal or the manifest
+	durable          stream.Offset        // the batches below it survive a crash
+	end              stream.Offset        // offset after the last batch, where the next one must begin
+	hw               stream.Offset        // high watermark from SetHW; only a hint
+	hinted           bool                 // the replica is in hintQueue
+	startMs          int64                // arrival time (Unix ms) of the batch at start; 0 if unknown
+	lastMs           int64                // arrival time (Unix ms) of the newest batch, even if trimmed; 0 if none
+	lastMsUnsure     bool                 // after a cut, lastMs is only an upper bound
+	examined         bool                 // Intact need not verify the segments again
+	leaving          bool                 // SetAside has begun
+	holes            []stream.OffsetRange // lost ranges that an operator has accepted; reads skip them
+	corruption       []Corruption         // lost ranges that nobody has accepted; reads of them fail (I13)
+	unreadableRanges []unreadableRange    // failed reads that may succeed later (I27)
 	tallies          compressionTallies
 
 	// The segments hold the batches below spilled: first the replica's own files, then its pieces of
@@ -182,7 +185,8 @@ func (r *Replica) append(b stream.Batch, useReserve bool, done func(error)) erro
 		return err
 	}
 	if len(checked) != len(b) || b.Shard() != r.key.Shard {
-		return stream.Errorf(stream.Invalid, op, "a batch of shard %s (length %d, buffer %d) is invalid for replica %s", b.Shard(), len(checked), len(b), r.key)
+		return stream.Errorf(stream.Invalid, op, "a batch of shard %s (length %d, buffer %d) is invalid for replica %s",
+			b.Shard(), len(checked), len(b), r.key)
 	}
 	if l.DiskFull() {
 		if !useReserve || l.lacks(l.cfg.DiskReserve/2) {
@@ -281,7 +285,8 @@ func (r *Replica) addLocked(b stream.Batch, file uint64) {
 	if r.start == r.end {
 		r.startMs = b.Arrival()
 	}
-	r.end, r.lastMs, r.lastMsUnsure = b.End(), b.Arrival(), false
+	r.end = b.End()
+	r.lastMs, r.lastMsUnsure = b.Arrival(), false
 	r.recent = append(r.recent, recentBatch{batch: b, base: b.Base(), end: b.End(), file: file})
 	r.tallyLocked(b)
 	r.unspilled += int64(len(b))

@@ -12,6 +12,9 @@ import (
 	"shardstream/broker/storage/recordlog/vfs"
 )
 
+// This file prepares the journal's files for writing, in a new log or after recovery. A standby file
+// is an allocated file that waits to become the journal's next file.
+
 // begin creates an empty log. It creates the first journal file before the
 // manifest, because recovery fails if the manifest names a missing file.
 func (l *Log) begin() error {
@@ -61,7 +64,9 @@ func (l *Log) takeStandbys() error {
 // operator can still inspect a torn frame. On a full disk, it continues in the last file.
 func (l *Log) continueJournal(s *state) error {
 	j := l.journal
-	j.uuid, j.frame, j.prev, j.synced, j.durable = s.manifest.uuid, s.frame, s.crc, s.frame, s.frame
+	j.uuid = s.manifest.uuid
+	j.frame, j.prev = s.frame, s.crc
+	j.synced, j.durable = s.frame, s.frame
 	j.empty.Store(false) // the last frame may still need an empty frame after it
 	for _, seq := range s.report.corruptFiles {
 		j.keep[seq] = true
@@ -77,7 +82,7 @@ func (l *Log) continueJournal(s *state) error {
 			}
 		}
 	}
-	used := len(files)
+	used := len(files) // how many files there are up to the last frame
 	for used > 0 && s.fileHas[files[used-1].seq] == 0 {
 		used--
 	}
@@ -118,7 +123,8 @@ func (l *Log) continueIn(s *state, f scanFile, pos int64) error {
 		return err
 	}
 	j := l.journal
-	j.file, j.seq, j.size, j.pos = file, f.seq, f.size, pos
+	j.file, j.seq = file, f.seq
+	j.size, j.pos = f.size, pos
 	first := cmp.Or(s.fileHas[f.seq], j.frame+1)
 	j.files = append(j.files, journalFile{f.seq, f.size, first})
 	if s.report.TornFile != f.name {
@@ -133,6 +139,7 @@ func (l *Log) continueIn(s *state, f scanFile, pos int64) error {
 	return file.Sync()
 }
 
+// reuseLeftovers renames the journal files that recovery no longer needs to standby files.
 func (l *Log) reuseLeftovers(s *state, used int) error {
 	entries, err := l.fs.List(l.journalDir())
 	if err != nil {

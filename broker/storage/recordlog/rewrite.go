@@ -166,7 +166,8 @@ func (w *rewrite) replace() bool {
 	}
 	r.segs[slices.Index(r.segs, w.old)] = w.next
 	if r.lastOwnLocked().base == w.next.base {
-		r.synced, r.dirty, r.dirtyFile, r.overlong = w.next, false, 0, 0
+		r.synced, r.overlong = w.next, 0
+		r.dirty, r.dirtyFile = false, 0
 	}
 	for i := r.recentAt(w.old.base); i < len(r.recent) && r.recent[i].end <= w.old.end; i++ {
 		r.recent[i].pos = 0 // it was a position in the old file

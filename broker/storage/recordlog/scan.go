@@ -11,8 +11,13 @@ import (
 	"shardstream/stream"
 )
 
-// journalScan reads all frames from the manifest's first journal file on. It
-// distinguishes a torn tail from damage (I13).
+// journalScan reads all frames from the manifest's first journal file on. A frame is one write of the
+// journal; frame.go has its layout.
+//
+// An invalid frame is either a torn write, which was never acknowledged, or corruption of durable
+// data (I13). Each frame records up to which frame the journal was durable. So at the first invalid
+// frame, the scan searches all later pages for frames. The invalid frame was durable if one of them,
+// the file END, or a run of bad sectors says so. Otherwise it is torn, and the journal ends before it.
 type journalScan struct {
 	uuid  [16]byte
 	files []scanFile
@@ -26,13 +31,14 @@ type journalScan struct {
 
 	report   *RecoveryReport
 	cands    map[uint64]candidate // frames that search found, by number
-	searched bool
-	probed   bool   // whether probeEnd has run
-	synced   uint64 // highest frame that a later frame records as durable
+	searched bool                 // whether search has run
+	probed   bool                 // whether probeEnd has run
+	synced   uint64               // highest frame that a later frame records as durable
 	end      journalEnd
 	blind    bool // the page after the last frame is unreadable
 }
 
+// scanFile is a journal file, with a buffer for the part that was read last.
 type scanFile struct {
 	seq    uint64
 	name   string
@@ -46,8 +52,9 @@ type scanFile struct {
 	shortened bool           // the file is shorter than size
 }
 
+// candidate is a frame that search has found after an invalid one.
 type candidate struct {
-	file int
+	file int // index in journalScan.files
 	pos  int64
 	h    head
 
@@ -184,7 +191,8 @@ func (s *journalScan) read(i int, pos int64, h head) *scannedFrame {
 // walk visits all frames in order, beginning with frame number first. It returns
 // the number and the checksum of the last frame.
 func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error) {
-	i, pos, next := 0, int64(0), first
+	i, pos := 0, int64(0) // the file and the position at which frame next should begin
+	next := first
 	var prev uint32
 	chained := false // whether prev is the checksum of frame next-1
 	covered := false // whether the last frame had no batches, as at the end of a run
@@ -195,7 +203,8 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 		}
 		c, seen := s.cands[next]
 		if seen {
-			i, pos, h, ok = c.file, c.pos, c.h, true
+			i, pos = c.file, c.pos
+			h, ok = c.h, true
 		}
 		ok = ok && (!chained || h.prev == prev)
 		if after, found := s.cands[next+1]; found && after.h.prev != h.crc {
@@ -214,7 +223,8 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 			}
 			if ok2 && (!chained || h2.prev == prev) {
 				if fr2 := s.read(i+1, 0, h2); fr2 != nil && !fr2.corrupt {
-					i, pos, h, fr = i+1, 0, h2, fr2
+					i, pos = i+1, 0
+					h, fr = h2, fr2
 				}
 			}
 		}
@@ -233,7 +243,7 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 			if next > s.synced && next <= s.end.frame {
 				s.believeEnd()
 			}
-			if next > s.synced {
+			if wasDurable := next <= s.synced; !wasDurable {
 				s.blind = s.files[i].bad[pos]
 				s.reportTorn(i, pos, ok, h, fr)
 				break
@@ -244,7 +254,8 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 			// The frame was durable, but even its directory is lost.
 			to := s.nextCandidate(next)
 			if covered && !ok && s.skipped(first, to) {
-				last, next, chained = to-1, to, false
+				last, next = to-1, to
+				chained = false
 				continue
 			}
 			if to-1 == s.end.last && s.end.crc != 0 {
@@ -254,7 +265,8 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 			s.reportLost(i, pos, next, to)
 			// Never reuse the number of a lost frame. The next recovery would find the
 			// new frame and overlook the loss.
-			last, next, chained = to-1, to, false
+			last, next = to-1, to
+			chained = false
 			continue
 		case fr.corrupt:
 			s.report.CorruptFrames++
@@ -312,6 +324,7 @@ func (s *journalScan) reportLost(i int, pos int64, from, to uint64) {
 	}
 }
 
+// reportTorn notes a torn frame, and its invalid batches, in the report. ok means that h is its head.
 func (s *journalScan) reportTorn(i int, pos int64, ok bool, h head, fr *scannedFrame) {
 	if !ok {
 		return // no frame begins here, so the journal ends cleanly
@@ -328,6 +341,8 @@ func (s *journalScan) reportTorn(i int, pos int64, ok bool, h head, fr *scannedF
 	}
 }
 
+// nextCandidate returns the number of the first known frame after a lost one, or else the number
+// after the last durable frame.
 func (s *journalScan) nextCandidate(after uint64) uint64 {
 	best := s.synced + 1
 	for n := range s.cands {
@@ -392,7 +407,8 @@ func openScan(fsys vfs.FS, dir string, uuid [16]byte, first uint64, sync bool) (
 	newest := first
 	for _, e := range entries {
 		if seq, ok := parseJournalName(e.Name); ok && seq >= first {
-			s.files = append(s.files, scanFile{seq: seq, name: path.Join(dir, e.Name), size: e.Size / pageSize * pageSize, bad: map[int64]bool{}})
+			size := e.Size / pageSize * pageSize
+			s.files = append(s.files, scanFile{seq: seq, name: path.Join(dir, e.Name), size: size, bad: map[int64]bool{}})
 		} else if seq, ok := parseMarkerName(e.Name); ok {
 			newest = max(newest, seq)
 		}

@@ -207,7 +207,9 @@ func (l *Log) writePieces(buf []byte, pieces []newPiece) error {
 	l.shared.bytes.Add(int64(len(padded)))
 	l.counters.spills.Add(1)
 	for _, p := range pieces {
-		p.shared, p.pos, p.bytes = number, p.pos+uint32(at), p.bytes+at
+		p.shared = number
+		p.pos += uint32(at)
+		p.bytes += at
 		if p.r.addPiece(p) {
 			l.addCached(p.r, p.end)
 		}

@@ -91,10 +91,16 @@ func (r *Replica) Restart(at stream.Offset, done func(error)) error {
 	r.gen++
 	r.dropRecentLocked(len(r.recent))
 	r.truncatedAwayLocked(r.segs)
-	r.segs, r.dirty, r.dirtyFile, r.synced, r.overlong, r.beforeTruncation = nil, false, 0, segment{}, 0, nil
-	r.start, r.end, r.durable, r.spilled, r.logged, r.hw = at, at, at, at, at, at
-	r.startMs, r.lastMs, r.lastMsUnsure = 0, 0, false
-	r.epochs, r.holes, r.corruption = nil, nil, nil
+	r.segs, r.synced = nil, segment{}
+	r.dirty, r.dirtyFile = false, 0
+	r.overlong, r.beforeTruncation = 0, nil
+	r.start, r.logged = at, at
+	r.end, r.durable = at, at
+	r.spilled, r.hw = at, at
+	r.startMs = 0
+	r.lastMs, r.lastMsUnsure = 0, false
+	r.epochs = nil
+	r.holes, r.corruption = nil, nil
 	return nil
 }
 
@@ -175,8 +181,11 @@ func (r *Replica) truncationPointLocked(to stream.Offset) (at truncationPoint, o
 // truncateLocked applies a cut to the replica's state in memory.
 func (r *Replica) truncateLocked(to stream.Offset, at truncationPoint) {
 	r.gen++
-	r.end, r.durable, r.hw = to, min(r.durable, to), min(r.hw, to)
-	if r.lastMsUnsure = at.unsure; !r.lastMsUnsure {
+	r.end = to
+	r.durable = min(r.durable, to)
+	r.hw = min(r.hw, to)
+	r.lastMsUnsure = at.unsure
+	if !at.unsure {
 		r.lastMs = at.arrival
 	}
 	if r.start == to {
@@ -191,6 +200,12 @@ func (r *Replica) truncateLocked(to stream.Offset, at truncationPoint) {
 		r.epochs = r.epochs[:len(r.epochs)-1]
 	}
 	r.holes, r.corruption = truncateRanges(r.holes, r.corruption, to)
+	r.truncateSegmentsLocked(to, at)
+}
+
+// truncateSegmentsLocked removes the segments after a cut from the list, and shortens the last
+// remaining one. It notes what truncateFiles must later do to their files.
+func (r *Replica) truncateSegmentsLocked(to stream.Offset, at truncationPoint) {
 	r.segs = slices.Clone(r.segs)
 	last := len(r.segs)
 	for last > 0 && r.segs[last-1].base >= to {
@@ -198,8 +213,10 @@ func (r *Replica) truncateLocked(to stream.Offset, at truncationPoint) {
 	}
 	removed := r.segs[last:]
 	r.truncatedAwayLocked(removed)
-	if r.segs = r.segs[:last]; len(own(removed)) > 0 {
-		r.dirty, r.dirtyFile, r.overlong, r.synced = false, 0, 0, segment{}
+	r.segs = r.segs[:last]
+	if len(own(removed)) > 0 {
+		r.dirty, r.dirtyFile = false, 0
+		r.overlong, r.synced = 0, segment{}
 		if last > 0 {
 			r.synced = r.segs[last-1]
 		}
@@ -220,7 +237,8 @@ func (r *Replica) truncateLocked(to stream.Offset, at truncationPoint) {
 	}
 	r.overlong = r.gen
 	if !r.dirty || r.synced.end >= to {
-		r.synced, r.dirty, r.dirtyFile = *s, false, 0
+		r.synced = *s
+		r.dirty, r.dirtyFile = false, 0
 	}
 }
 
@@ -231,16 +249,19 @@ func (r *Replica) truncatedAwayLocked(segs []segment) {
 	}
 }
 
+// truncateRanges returns the parts of holes and corrupt ranges that lie below an offset.
 func truncateRanges(holes []stream.OffsetRange, corruption []Corruption, to stream.Offset) ([]stream.OffsetRange, []Corruption) {
 	var keptHoles []stream.OffsetRange
 	for _, h := range holes {
-		if h.End = min(h.End, to); h.Start < h.End {
+		h.End = min(h.End, to)
+		if h.Start < h.End {
 			keptHoles = append(keptHoles, h)
 		}
 	}
 	var keptCorruption []Corruption
 	for _, d := range corruption {
-		if d.Range.End = min(d.Range.End, to); d.Range.Start < d.Range.End {
+		d.Range.End = min(d.Range.End, to)
+		if d.Range.Start < d.Range.End {
 			keptCorruption = append(keptCorruption, d)
 		}
 	}
@@ -296,7 +317,8 @@ func (r *Replica) locateTruncation() error {
 		}
 		r.mu.Lock()
 		n := len(r.segs)
-		if r.gen != gen || r.beforeTruncation == nil || n == 0 || r.segs[n-1].base != s.base || r.segs[n-1].id(r.key) != s.id(r.key) {
+		isSameSegment := n > 0 && r.segs[n-1].base == s.base && r.segs[n-1].id(r.key) == s.id(r.key)
+		if r.gen != gen || r.beforeTruncation == nil || !isSameSegment {
 			r.mu.Unlock()
 			continue // a concurrent cut, trim or locateTruncation changed the state
 		}
@@ -352,7 +374,7 @@ func (l *Log) truncateFiles(r *Replica) error {
 	var removed []segID
 	r.truncatedAway = slices.DeleteFunc(r.truncatedAway, func(d removedSegment) bool {
 		// Keep the file until its cut is durable.
-		if done := d.gen <= durable; done {
+		if d.gen <= durable {
 			removed = append(removed, d.id)
 			return true
 		}

@@ -9,6 +9,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file creates the cluster, and registers its brokers. A broker registers at each start, and gets a higher
+// incarnation number. The metadata then refuses the commands of its earlier processes.
+
 // FormatVersion is the version of a new cluster's metadata. Also see formatForgotten.
 const FormatVersion = 1
 
@@ -163,7 +166,8 @@ func (d *draft) putBroker(b *pb.Broker) {
 // setBrokerState sets the state of a broker, which must exist.
 func (d *draft) setBrokerState(node string, to pb.BrokerState, reason string) {
 	b := proto.CloneOf(d.Broker(node))
-	b.State, b.ChangedMs, b.Reason = to, d.now, reason
+	b.State, b.Reason = to, reason
+	b.ChangedMs = d.now
 	d.putBroker(b)
 }
 

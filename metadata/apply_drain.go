@@ -9,6 +9,9 @@ import (
 	"shardstream/stream"
 )
 
+// A drain asks the controller to move all replicas off a broker, so that the broker can be removed. The flag draining is
+// apart from the broker's state, so the broker is DRAINING again after it was FENCED or STOPPING.
+
 const drainReason = "asked to drain"
 
 // upState returns the state for a running broker: DRAINING if an operator asked

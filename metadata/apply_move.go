@@ -7,6 +7,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file applies the controller's changes of single shards: their replication factors, leaders and replicas. Each
+// item names the version of its shard, and is refused if the shard has changed since the controller's plan.
+
 func (d *draft) setFactor(c *pb.FactorChange) stream.Kind {
 	sh, kind := d.shardAt(c.GetStreamId(), c.GetShard(), c.GetVersion())
 	if sh == nil {

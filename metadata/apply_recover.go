@@ -35,7 +35,8 @@ func (d *draft) recoverShard(c *pb.RecoverShard) *pb.CommandResult {
 	// Archived records are not lost. If the chosen replica ends before them, its broker restarts it after them.
 	lostFrom := max(c.GetLostFrom(), ArchivedEnd(sh))
 	recovery := &pb.Recovery{
-		AtMs: d.now, By: c.GetBy(), ReplicaId: c.GetReplicaId(), Start: lostFrom, End: max(lostFrom, c.GetLostTo()), Reason: c.GetReason(), BehindEnd: true,
+		AtMs: d.now, By: c.GetBy(), Reason: c.GetReason(), ReplicaId: c.GetReplicaId(),
+		Start: lostFrom, End: max(lostFrom, c.GetLostTo()), BehindEnd: true,
 	}
 	chosen := &pb.Replica{Id: c.GetReplicaId(), NodeId: c.GetNodeId(), State: pb.ReplicaState_REPLICA_STATE_CREATED}
 	replicas := []*pb.Replica{chosen}
@@ -81,7 +82,8 @@ func (d *draft) recoverShard(c *pb.RecoverShard) *pb.CommandResult {
 // reshard replaces the shard, or when the hole expires and the followers catch
 // up.
 func Stranded(sh *pb.Shard) bool {
-	return len(sh.GetInSync()) < int(sh.GetMinInSync()) && slices.ContainsFunc(sh.GetRecoveries(), func(r *pb.Recovery) bool { return leavesHole(sh, r) })
+	isHole := func(r *pb.Recovery) bool { return leavesHole(sh, r) }
+	return len(sh.GetInSync()) < int(sh.GetMinInSync()) && slices.ContainsFunc(sh.GetRecoveries(), isHole)
 }
 
 // HasHole reports whether the leader's log has a hole that has not expired yet.

@@ -8,6 +8,9 @@ import (
 	"shardstream/stream"
 )
 
+// A reshard replaces some open shards of a stream, its parents, with new ones, its children. This file checks and plans it,
+// and creates the new shards. A piece is a shard in such a plan (reshard_split.go). apply_seal.go has the later steps.
+
 // maxShards limits the open shards that UpdateShardCount or on-demand scaling can give a stream.
 const maxShards = 10_000
 

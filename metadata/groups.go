@@ -8,6 +8,9 @@ import (
 	"shardstream/stream"
 )
 
+// A group is a set of brokers that hold the replicas of the same shards. The controller chooses the groups, and stores
+// them here, because groups that were only derived from the shards would change whenever a stream is deleted.
+
 // setGrouping stores the groups. They only guide the controller, so they need no check.
 func (d *draft) setGrouping(c *pb.SetGrouping) *pb.CommandResult {
 	d.editCluster().Grouping = c.GetGrouping()

@@ -7,6 +7,9 @@ import (
 	"shardstream/stream"
 )
 
+// A shard's in-sync set has the replicas that may become its leader. They are its members. Min-in-sync is the set's least
+// size. The spare is how many members may lack a committed record: 0, or 1 with --acknowledge two.
+
 // setInSync replaces a shard's in-sync set, and drops LOST replicas that are
 // not in the new set. Once a replicated shard has two members, min-in-sync
 // rises to 2 (I1). The shard must come from editShard.

@@ -10,6 +10,9 @@ import (
 	"shardstream/stream"
 )
 
+// An event source mapping invokes a function with a stream's records. The metadata has only its settings, which PutMapping
+// replaces by compare-and-set. Its state follows from the time, so only a deletion needs a second command.
+
 // MappingByID returns a stream's event source mapping, or nil.
 func MappingByID(s *pb.Stream, id string) *pb.Mapping {
 	if i := mappingIndex(s, id); i >= 0 {

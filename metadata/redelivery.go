@@ -7,6 +7,9 @@ import (
 	"shardstream/stream"
 )
 
+// A channel stores the records that it can't deliver as dead letters. A redelivery goes over their offsets again, in rounds
+// like those of the regular delivery (apply_channel.go), but it moves no cursor.
+
 // DeadLetters returns how many dead letters a channel has that no redelivery has delivered.
 func DeadLetters(ch *pb.Channel) uint64 {
 	return ch.GetTotals().GetDeadLetters() - ch.GetTotals().GetRetried()
@@ -19,7 +22,9 @@ func NextRedeliveryRange(ch *pb.Channel, sh *pb.Shard) *pb.ChannelRange {
 		return nil
 	}
 	state := rd.GetShards()[sh.GetNumber()]
-	next := &pb.ChannelRange{Shard: sh.GetNumber(), End: PositionOf(state.GetEnd()).surviving(sh), Recoveries: uint32(len(sh.GetRecoveries()))}
+	next := &pb.ChannelRange{
+		Shard: sh.GetNumber(), End: PositionOf(state.GetEnd()).surviving(sh), Recoveries: uint32(len(sh.GetRecoveries())),
+	}
 	for _, span := range state.GetSpans() {
 		end := PositionOf(span.GetEnd()).surviving(sh)
 		if span.GetRedelivery() == rd.GetId() {

@@ -14,7 +14,7 @@ type piece struct {
 	keys    stream.HashRange
 	parents []uint32
 	// intermediate is set if this reshard splits or merges the piece. A new piece that
-	// is passing never takes a record.
+	// is intermediate never takes a record.
 	intermediate bool
 	// sourceCreatedS is the piece's second of creation at a mirror's source, or 0.
 	sourceCreatedS int64

@@ -8,6 +8,7 @@ import (
 	"shardstream/stream"
 )
 
+// HashRange returns the hash keys of a shard.
 func HashRange(s *pb.Shard) stream.HashRange {
 	r := s.GetRange()
 	return stream.HashRange{
@@ -16,6 +17,7 @@ func HashRange(s *pb.Shard) stream.HashRange {
 	}
 }
 
+// NewHashRange returns the stored form of a range of hash keys.
 func NewHashRange(r stream.HashRange) *pb.HashRange {
 	return &pb.HashRange{StartHi: r.Start.Hi, StartLo: r.Start.Lo, EndHi: r.End.Hi, EndLo: r.End.Lo}
 }

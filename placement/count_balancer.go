@@ -73,7 +73,8 @@ func (m *CountBalancer) settle(i, g int) {
 	if old := m.homes[i]; old >= 0 {
 		m.wants[old]++
 	}
-	if m.homes[i] = g; g >= 0 {
+	m.homes[i] = g
+	if g >= 0 {
 		m.wants[g]--
 		m.uses[streamGroup{m.shards[i].ID.Stream, g}] = true
 	}

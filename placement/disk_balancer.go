@@ -30,6 +30,7 @@ type modelDisk struct {
 	sheds bool // shards may leave the broker because it is above the high-water mark
 }
 
+// A heavyShard is large enough that the DiskBalancer places it.
 type heavyShard struct {
 	Shard
 	home  int          // the group that the shard is in or going to, or -1
@@ -45,7 +46,11 @@ func SizesMatter(bytes int64, capacities map[string]int64) bool {
 // NewDiskBalancer returns a DiskBalancer for all shards of a cluster. Their replicas must be listed the oldest first. A broker that
 // capacities lacks counts with the median.
 func NewDiskBalancer(shards []Shard, groups []Group, capacities map[string]int64) *DiskBalancer {
-	b := &DiskBalancer{groups: indexGroups(groups), disks: make(map[stream.NodeID]*modelDisk), heavy: make(map[stream.ShardID]*heavyShard)}
+	b := &DiskBalancer{
+		groups: indexGroups(groups),
+		disks:  make(map[stream.NodeID]*modelDisk),
+		heavy:  make(map[stream.ShardID]*heavyShard),
+	}
 	for node := range b.groups.of {
 		b.disks[node] = &modelDisk{Disk: Disk{Capacity: WeightOf(capacities, string(node))}}
 	}
@@ -76,7 +81,8 @@ func NewDiskBalancer(shards []Shard, groups []Group, capacities map[string]int64
 	slices.SortFunc(all, func(x, y heavyShard) int { return compareIDs(x.ID, y.ID) })
 	for i := range all {
 		sh := &all[i]
-		if sh.home = b.groups.homeOf(sh.Shard, b.load); sh.home >= 0 && sh.Factor == len(groups[0]) {
+		sh.home = b.groups.homeOf(sh.Shard, b.load)
+		if sh.home >= 0 && sh.Factor == len(groups[0]) {
 			sh.countOn(b.sets[sh.home])
 		}
 		if matters && sh.Factor == GroupSize && float64(sh.Bytes) >= lightShard*float64(total)/float64(len(all)) {

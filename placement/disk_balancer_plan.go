@@ -8,6 +8,9 @@ import (
 	"shardstream/stream"
 )
 
+// A DiskBalancer moves shards between groups of brokers. It ranks the pairs of groups by their difference in disk usage,
+// divided by the replicas that a move between them must copy. It moves some shards along the best pair, and ranks again.
+
 // These are shares of a disk's capacity.
 const (
 	// tolerance is the difference of usage that a rebalance leaves between two groups, for each copy that a move needs.

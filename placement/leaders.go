@@ -7,6 +7,7 @@ import (
 	"shardstream/stream"
 )
 
+// Shard describes a shard to the functions of this package.
 type Shard struct {
 	ID       stream.ShardID
 	Factor   int       // how many replicas the shard should have
@@ -16,6 +17,7 @@ type Shard struct {
 	Urgency  Urgency   // only Repair reads it
 }
 
+// Replica describes one of a shard's replicas.
 type Replica struct {
 	Node   stream.NodeID
 	Zone   string // of the broker; only Repair reads it

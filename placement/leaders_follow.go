@@ -8,6 +8,9 @@ import (
 	"shardstream/stream"
 )
 
+// The shards that have their replicas on the same brokers form a group. A group is gathered if one broker leads all its
+// shards, and spread if each broker leads a share. leaders_state.go decides which, and this file chooses the leaders.
+
 // FollowLoad returns the moves that give each gathered group one leader and each spread group even leaders,
 // and the groups for the next call. A group that is not in before begins as its leaders are.
 //
@@ -241,10 +244,12 @@ func (p *leaderPlan) spread(nodes []stream.NodeID, alike []int) (moved bool) {
 		if from < 0 {
 			continue // the shard has no leader
 		}
-		to, count, leads := from, counts[from]-1, p.leads[nodes[from]]-1
+		to := from
+		count, leads := counts[from]-1, p.leads[nodes[from]]-1
 		for n, node := range nodes {
 			if cmp.Or(cmp.Compare(counts[n], count), cmp.Compare(p.leads[node], leads)) < 0 && p.able(node, i) {
-				to, count, leads = n, counts[n], p.leads[node]
+				to = n
+				count, leads = counts[n], p.leads[node]
 			}
 		}
 		if to != from {

@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// This file judges whether a broker that leads all shards of its group is so busy that other brokers should lead some.
+// It ignores latency, because a slow disk delays a put whichever broker leads.
+
 const (
 	// LoadSeconds is how many seconds in a row a load must last before it counts.
 	LoadSeconds = 3

@@ -8,6 +8,10 @@ import (
 	"shardstream/stream"
 )
 
+// The shards that have their replicas on the same brokers form a group. A group is gathered if one broker leads all its
+// shards, and spread if each broker leads a share. A round of replication costs the same messages and syncs however many
+// shards it covers, so a gathered group is cheaper until its leader is busy. This file decides when a group changes.
+
 const (
 	// firstCalm is how long all brokers of a group must have a light load before its leaders gather. If they
 	// must spread again sooner than that, the time doubles, up to longestCalm.
@@ -64,7 +68,8 @@ func (g LeaderGroup) next(c Conditions) LeaderGroup {
 	held := c.Hold != "" || g.Shards > MaxGathered
 	switch {
 	case held != g.held:
-		g.Spread, g.held, g.since = true, held, c.Now
+		g.Spread, g.held = true, held
+		g.since = c.Now
 	case held:
 	case g.Spread:
 		if wait, _ := g.GathersIn(c); wait <= 0 {

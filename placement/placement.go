@@ -2,6 +2,8 @@
 // brokers vote in the metadata's raft. Its functions are pure: the result depends only on the
 // arguments, and not on the order of the shards, brokers or members.
 //
+// Each shard lives on a group of three brokers (groups.go). A copy is a new replica that is still catching up.
+//
 // The controller carries the decisions out. A broker never gets two replicas of the
 // same shard.
 package placement

@@ -6,6 +6,9 @@ import (
 	"slices"
 )
 
+// A broker's weight is its disk's capacity, and decides its share of all shards. New weights make shards move, so small
+// differences do not count.
+
 const (
 	// sameSize is the ratio within which disks get one weight, because equal weights need the fewest groups.
 	sameSize = 1.03

@@ -34,7 +34,12 @@ func Verify(dir, node string) (c Contents, err error) {
 		if err != nil {
 			return errNewer
 		}
-		c = Contents{state.Broker(node).GetIncarnation(), votingServers(meta.Configuration), meta.Term, meta.Index, state.Cluster().GetNowMs(), state.Broker(node).GetGrpcAddress()}
+		self := state.Broker(node)
+		c = Contents{
+			Incarnation: self.GetIncarnation(), GRPCAddress: self.GetGrpcAddress(),
+			Voters: votingServers(meta.Configuration), LastTerm: meta.Term, LastIndex: meta.Index,
+			TimeMs: state.Cluster().GetNowMs(),
+		}
 		return nil
 	}, func(entry *raft.Log) error {
 		c.LastTerm, c.LastIndex = entry.Term, entry.Index

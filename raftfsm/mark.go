@@ -104,7 +104,8 @@ func readMark(path string, f markDisk) (*mark, error) {
 		isValid := ok && gen%2 == uint64(i%2)
 		isBetter := gen > m.gen || (gen == m.gen && m.values[currentTerm] == nil)
 		if isValid && isBetter {
-			m.marks, m.values, m.gen = got, vals, gen
+			m.marks, m.values = got, vals
+			m.gen = gen
 		}
 	}
 	if m.gen == 0 {
@@ -144,7 +145,9 @@ func (m *mark) write(to marks, vals values, gen uint64) error {
 	if err := m.file.Sync(); err != nil {
 		return err
 	}
-	m.marks, m.values, m.gen, m.sync = to, vals, gen, time.Since(began)
+	m.marks, m.values = to, vals
+	m.gen = gen
+	m.sync = time.Since(began)
 	return nil
 }
 
@@ -165,7 +168,9 @@ func decodeSlot(buf []byte) (m marks, gen uint64, ok bool) {
 	if be.Uint32(buf) != markMagic || be.Uint32(buf[sum:]) != crc32.Checksum(buf[:sum], castagnoli) {
 		return marks{}, 0, false
 	}
-	m.first, m.last, m.term = be.Uint64(buf[12:]), be.Uint64(buf[20:]), be.Uint64(buf[28:])
+	m.first = be.Uint64(buf[12:])
+	m.last = be.Uint64(buf[20:])
+	m.term = be.Uint64(buf[28:])
 	for i := range m.stable {
 		m.stable[i] = be.Uint64(buf[36+8*i:])
 	}
@@ -188,13 +193,15 @@ func encodePage(m marks, vals values, gen uint64) ([]byte, error) {
 // page.
 func decodePage(page []byte) (m marks, vals values, gen uint64, ok bool) {
 	be := binary.BigEndian
-	if m, gen, ok = decodeSlot(page[:slotSize]); !ok || be.Uint64(page[slotSize:]) != gen {
+	m, gen, ok = decodeSlot(page[:slotSize])
+	if !ok || be.Uint64(page[slotSize:]) != gen {
 		return m, vals, gen, ok
 	}
 	at := slotSize + 8
 	for i := range vals {
 		size := int(be.Uint16(page[at:]))
-		if at += 2; at+size > len(page)-8 {
+		at += 2
+		if at+size > len(page)-8 {
 			return m, values{}, gen, false
 		}
 		if size > 0 {

@@ -77,7 +77,8 @@ func (n *Node) verifiedIndex() (uint64, error) {
 		// term.
 		return 0, stream.Errorf(stream.Unavailable, op, notReady)
 	}
-	term, committed, asked := n.raft.CurrentTerm(), n.raft.CommitIndex(), uint64(0)
+	term, committed := n.raft.CurrentTerm(), n.raft.CommitIndex()
+	asked := uint64(0)
 	if n.trans != nil {
 		asked = n.trans.begun.Load()
 	}

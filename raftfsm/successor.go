@@ -30,7 +30,12 @@ func Seed(dir, server string, state *metadata.State) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(logs.SetUint64([]byte(stableKeys[currentTerm]), 1), logs.Close(), durable.SyncDir(dir), durable.SyncDir(filepath.Dir(dir)))
+	return errors.Join(
+		logs.SetUint64([]byte(stableKeys[currentTerm]), 1),
+		logs.Close(),
+		durable.SyncDir(dir),
+		durable.SyncDir(filepath.Dir(dir)),
+	)
 }
 
 // Contents returns what the node's directory has now, except for the incarnation. TimeMs is that of

@@ -15,6 +15,9 @@ import (
 	"shardstream/stream"
 )
 
+// A run trusts the last manifest about what the bucket has, because a full listing would grow with the bucket.
+// The audit checks that trust. Each run lists the next few thousand objects, and copies again what is missing.
+
 // auditedObjects is how many objects an ordinary run lists to notice those that are missing. Tests lower it.
 var auditedObjects = 5000
 

@@ -14,6 +14,9 @@ import (
 	"shardstream/metadata"
 )
 
+// This file lists the backups of a bucket, groups them by the cluster that made them, and chooses one for a
+// restore. A label is an empty object that names a backup's series, so that a listing need not read manifests.
+
 var seriesName = regexp.MustCompile(`^[0-9a-f-]{36}(\.[0-9a-f]{8})?$`)
 
 // IsSeries reports whether a text can be the name of a series.

@@ -13,6 +13,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file reads chunks, and chooses among those that have the same offsets. A chunk has the batches of a
+// range of one shard's offsets. It is loose if it is an object of its own, and otherwise in a pack (pack.go).
+
 // object is a chunk in the bucket. Size is that of the chunk, also if it shares its object.
 type object struct {
 	bucket.Object

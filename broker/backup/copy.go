@@ -13,6 +13,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file reads from the cluster the records that the bucket lacks, and cuts them into chunks. A part is what
+// the backup has of one shard. A hole is a range of offsets whose records the cluster has lost.
+
 // chunkBytes is the unpacked size at which a chunk is complete. Tests lower it.
 var chunkBytes = 4 << 20
 
@@ -117,12 +120,16 @@ func (s *stock) usePrevious(p *part) {
 // copy stores a part's records from next up to end, and returns the offset that it has reached. If the
 // shard's start passes the copy, copy moves the part's start, and returns that.
 func (c *creator) copy(ctx context.Context, k *packer, p *part, next, end uint64, ledger bool) (_ uint64, err error) {
-	stored, batches, size := next, []stream.Batch(nil), 0 // the open chunk has the offsets [stored, next)
+	// The open chunk has the offsets [stored, next).
+	stored := next
+	var batches []stream.Batch
+	size := 0
 	store := func() error {
 		if err := c.store(ctx, k, p, stored, next, batches); err != nil {
 			return err
 		}
-		stored, batches, size = next, nil, 0
+		stored = next
+		batches, size = nil, 0
 		return nil
 	}
 	// skip gives a hole its own chunk, so that a listing shows the hole.
@@ -189,7 +196,9 @@ func (c *creator) copy(ctx context.Context, k *packer, p *part, next, end uint64
 				}
 			}
 			c.progress.Done.Add(int64(uint64(b.End()) - next))
-			batches, size, next = append(batches, b), size+b.UncompressedLen(), uint64(b.End())
+			batches = append(batches, b)
+			size += b.UncompressedLen()
+			next = uint64(b.End())
 		}
 		switch {
 		case len(r.RawBatches) == 0 && r.LogStart > next:

@@ -116,7 +116,10 @@ func (c *creator) newManifest(view *metadata.View) *manifest {
 		earlier = c.last.Runs[max(0, len(c.last.Runs)-watchedRuns+1):]
 	}
 	runs := append(slices.Clone(earlier), c.runName)
-	return &manifest{Format: formatVersion, Cluster: c.series, Origin: metadata.OriginID(view.Cluster), Packed: c.packed, Runs: runs, Audited: c.audited}
+	return &manifest{
+		Format: formatVersion, Cluster: c.series, Origin: metadata.OriginID(view.Cluster),
+		Packed: c.packed, Runs: runs, Audited: c.audited,
+	}
 }
 
 // run makes the backup. The order of its steps makes the backup consistent (I25). The ledgers come
@@ -188,7 +191,8 @@ func withoutDeleted(view, now *metadata.View, parts []*part) (_ *metadata.View, 
 func partsOf(view *metadata.View, ledgers bool) (parts []*part) {
 	for s := range view.All {
 		for _, shard := range s.Shards {
-			if id := (stream.ShardID{Stream: stream.StreamID(s.Id), Number: shard.Number}); metadata.IsLedger(s.Stream) == ledgers && shardOf(view, id) != nil {
+			id := stream.ShardID{Stream: stream.StreamID(s.Id), Number: shard.Number}
+			if metadata.IsLedger(s.Stream) == ledgers && shardOf(view, id) != nil {
 				parts = append(parts, &part{Shard: id, Era: metadata.Era(shard)})
 			}
 		}
@@ -209,7 +213,9 @@ func (c *creator) locate(ctx context.Context, view *metadata.View, ledgers bool)
 			err = c.keepLost(ctx, view, p)
 		}
 		if errors.Is(err, ErrUnreadable) {
-			p.Start, p.End, p.Omission, err = c.knownStart(view, p), math.MaxUint64, err.Error(), nil
+			p.Start, p.End = c.knownStart(view, p), math.MaxUint64
+			p.Omission = err.Error()
+			err = nil
 		}
 		return p.emptyIfGone(err)
 	})
@@ -283,7 +289,9 @@ func (c *creator) keepLost(ctx context.Context, view *metadata.View, p *part) er
 
 func (p *part) emptyIfGone(err error) error {
 	if errors.Is(err, ErrGone) {
-		p.Start, p.End, p.gone, err = 0, 0, true, nil
+		p.Start, p.End = 0, 0
+		p.gone = true
+		err = nil
 	}
 	return err
 }

@@ -8,6 +8,9 @@
 //	series/SERIES/TIME                    a label; saves reading a manifest to learn its series. Empty, except during Prune
 //	runs/SERIES/RUN                       empty; marks the start of a run (leftovers.go)
 //
+// A run is one call of Create, and a part is what a backup has of one shard. An era is the time between two
+// recoveries of a shard. A ledger is an internal stream with the state of a queue or of the lease store.
+//
 // Package chunk defines the chunks. Any chunks that cover a manifest's offsets will do, because committed
 // records never change within an era. So the backups of a series share their chunks, and an interrupted
 // backup continues where it stopped.

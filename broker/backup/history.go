@@ -14,6 +14,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file decides which series a run continues. A series is the backups of one cluster, which share their
+// chunks. Old copies of a cluster's disks have its id but may have other records, so they start a new series.
+
 // rivalTime is how long a cluster counts as running after a backup.
 const rivalTime = 25 * time.Hour
 
@@ -150,7 +153,8 @@ func (c *creator) differs(ctx context.Context, shard *pb.Shard, tip tip) (differ
 		if err != nil {
 			return err
 		}
-		if differs = r.HighWatermark < tip.End; len(r.RawBatches) == 0 || tip.Hole {
+		differs = r.HighWatermark < tip.End
+		if len(r.RawBatches) == 0 || tip.Hole {
 			return nil
 		}
 		b, err := stream.CheckBatch(r.RawBatches[0])

@@ -19,6 +19,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file tells the cluster how each run has ended, so that its status and metrics can report failed
+// and overdue backups. The metadata keeps one note for each location.
+
 const (
 	// noteTimeout is short, because a job that is being stopped still notes its failure.
 	noteTimeout = 10 * time.Second
@@ -64,7 +67,10 @@ func LocationName(location, endpoint string) string {
 
 // NoteOutcome stores in the cluster how a run has ended, even if ctx has ended.
 func NoteOutcome(ctx context.Context, source Source, location string, r Result, failure error, maxAge time.Duration) error {
-	o := &pb.BackupOutcome{Name: r.Name, Rival: publishable(r.Rival, maxLocation), MaxAgeMs: maxAge.Milliseconds(), FeatureLevel: metadata.FeatureLevel}
+	o := &pb.BackupOutcome{
+		Name: r.Name, Rival: publishable(r.Rival, maxLocation),
+		MaxAgeMs: maxAge.Milliseconds(), FeatureLevel: metadata.FeatureLevel,
+	}
 	if failure != nil {
 		o.Problem = publishable(failure.Error(), maxProblem)
 	}

@@ -186,7 +186,8 @@ func (s packScan) all(ctx context.Context, b bucket.Bucket) iter.Seq2[*pack, err
 					return false
 				}
 			}
-			window, bytes, limit = nil, 0, min(2*limit, packsAtOnce)
+			window, bytes = nil, 0
+			limit = min(2*limit, packsAtOnce)
 			return true
 		}
 		for o, err := range list(ctx, b, s.dir, keyBefore(s.dir, s.numbers[0].Start)) {

@@ -103,7 +103,10 @@ type pruner struct {
 // for each omission of that backup the last backup without this omission. It then deletes the objects that only the
 // deleted backups needed, and the unused old objects that the run has come across. A dry run only counts.
 func Prune(ctx context.Context, b bucket.Bucket, run Result, before time.Time, dryRun bool) (Deletion, error) {
-	r := &pruner{bucket: b, series: run.Cluster, dryRun: dryRun, needs: needs{}, streams: map[stream.StreamID]bool{}, searches: searches{}}
+	r := &pruner{
+		bucket: b, series: run.Cluster, dryRun: dryRun,
+		needs: needs{}, streams: map[stream.StreamID]bool{}, searches: searches{},
+	}
 	all, newest, err := catalogForPrune(ctx, b, run, before)
 	if err != nil || newest == nil {
 		return Deletion{}, err

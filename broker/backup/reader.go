@@ -118,7 +118,8 @@ func (r *Reader) survey(ctx context.Context, parts []*part) error {
 		return err
 	}
 	for p, s := range shards {
-		s.Start, s.End, s.Omission, s.Holes = p.Start, p.End, p.Omission, p.Holes
+		s.Start, s.End = p.Start, p.End
+		s.Omission, s.Holes = p.Omission, p.Holes
 		r.shards[p.Shard] = s
 	}
 	return nil

@@ -10,6 +10,9 @@ import (
 	"shardstream/metadata"
 )
 
+// A pack is an object with chunks of several shards of one stream (pack.go). It stays in the bucket while any
+// backup lists it. This file takes a pack out of new backups once its records have expired or were trimmed.
+
 // maxLinger is how long a shared pack may keep a chunk that has left the stream, for the sake of its other chunks.
 const maxLinger = 2 * time.Hour
 

@@ -19,6 +19,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file restores a whole cluster. Each node of the new cluster writes its share of the shards to a new data
+// directory. All nodes derive the same metadata from the backup, as a successor of the cluster that made it.
+
 const (
 	// anyAge is the segment age of a restored log. The log keeps statistics in memory for each shard and each such period of arrival times.
 	anyAge = 200 * 365 * 24 * time.Hour
@@ -44,7 +47,8 @@ func (k *Backup) UseArchive(b bucket.Bucket, location string) {
 func (k *Backup) HadArchive() bool { return slices.ContainsFunc(k.parts, k.wasArchived) }
 
 func (k *Backup) wasArchived(p *part) bool {
-	return p.Start < p.End && metadata.ArchivedEnd(shardOf(k.view, p.Shard)) > p.Start && len(shardOf(k.view, p.Shard).GetArchive().GetSpans()) > 0
+	sh := shardOf(k.view, p.Shard)
+	return p.Start < p.End && metadata.ArchivedEnd(sh) > p.Start && len(sh.GetArchive().GetSpans()) > 0
 }
 
 func (k *Backup) goesToArchive(p *part) bool { return k.archive != nil && k.wasArchived(p) }
@@ -186,7 +190,8 @@ func (k *Backup) Restore(ctx context.Context, dir, cluster, node string, nodes [
 	parts := make(map[stream.ShardID]part)
 	var mine []*part
 	for _, p := range k.parts {
-		if parts[p.Shard] = *p; homes[p.Shard] == node {
+		parts[p.Shard] = *p
+		if homes[p.Shard] == node {
 			mine = append(mine, p)
 		}
 	}
@@ -251,7 +256,9 @@ func createReplicas(log *recordlog.Log, state *metadata.State, node string) (map
 		for _, sh := range state.Shards(s.Id) {
 			if r := metadata.ReplicaOn(sh, stream.NodeID(node)); r.GetState() == pb.ReplicaState_REPLICA_STATE_CREATED {
 				key := stream.ReplicaKey{Shard: metadata.ShardID(sh), Replica: stream.ReplicaID(r.Id)}
-				byShard[key.Shard], keys, epochs = key, append(keys, key), append(epochs, recordlog.Adoption{Key: key, Epoch: stream.Epoch(sh.Epoch)})
+				byShard[key.Shard] = key
+				keys = append(keys, key)
+				epochs = append(epochs, recordlog.Adoption{Key: key, Epoch: stream.Epoch(sh.Epoch)})
 			}
 		}
 	}

@@ -121,7 +121,8 @@ func (c *Cluster) refreshLocked(ctx context.Context) error {
 
 func (c *Cluster) connLocked(node, address string) (conn *grpc.ClientConn, err error) {
 	to := rpc.Target{Node: node, Address: address}
-	if conn = c.conns[to]; conn != nil {
+	conn = c.conns[to]
+	if conn != nil {
 		return conn, nil
 	}
 	if conn, err = admin.DialForRecords(c.TLS, to, admin.MaxSilence); err == nil {
@@ -169,7 +170,8 @@ func (c *Cluster) atLeader(ctx context.Context, id stream.ShardID, call func(con
 	var v *health.View
 	for began := time.Now(); ; {
 		data, now, err := c.leader(ctx, id, v)
-		if v = now; err == nil {
+		v = now
+		if err == nil {
 			err = call(ctx, data)
 			if admin.Denied(err) {
 				return fmt.Errorf("%w; create a certificate with 'shardstream certs issue backup NAME'", admin.BrokerError(v.AskedAt, err))

@@ -44,7 +44,8 @@ func (s spans) without(start, end uint64) spans {
 
 func (s spans) within(start, end uint64) (rest spans) {
 	for _, x := range s {
-		if x = (span{max(x.Start, start), min(x.End, end)}); x.Start < x.End {
+		x = span{max(x.Start, start), min(x.End, end)}
+		if x.Start < x.End {
 			rest = append(rest, x)
 		}
 	}

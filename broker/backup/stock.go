@@ -8,6 +8,10 @@ import (
 	"shardstream/stream"
 )
 
+// This file tracks what the bucket has during a run, so that the run copies only the rest. Two copies of a
+// cluster can write different chunks for the same offsets. So a backup pins its newest chunks by their checksums,
+// and the next run compares the last record of each shard's last chunk, its tip, with the cluster.
+
 const (
 	// earlierPins is how many chunks of earlier runs a part pins. A slow run of a copy of the cluster can
 	// still add rivals to those chunks.
@@ -92,7 +96,9 @@ func (s *stock) add(c object, from uint64, isLoose bool) {
 
 // forget makes the run copy some offsets again.
 func (s *stock) forget(lost spans) {
-	s.held, s.loose, s.holes = s.held.minus(lost), s.loose.minus(lost), s.holes.minus(lost)
+	s.held = s.held.minus(lost)
+	s.loose = s.loose.minus(lost)
+	s.holes = s.holes.minus(lost)
 }
 
 // describe completes a part whose copy has ended.
@@ -100,7 +106,8 @@ func (s *stock) describe(p *part) {
 	p.Holes = s.holes.within(p.Start, p.End)
 	p.Beyond = s.held.within(p.End, unbounded).minus(s.holes)
 	p.Loose = s.loose.within(p.Start, p.End).plus(s.loose.within(p.End, unbounded).minus(s.holes))
-	p.Pins, p.PinEnds, p.PinnedFrom = nil, nil, s.pinnedFrom
+	p.Pins, p.PinEnds = nil, nil
+	p.PinnedFrom = s.pinnedFrom
 	for _, x := range s.pins {
 		p.Pins, p.PinEnds = append(p.Pins, x.crc), append(p.PinEnds, x.end)
 	}

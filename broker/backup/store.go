@@ -10,6 +10,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file writes chunks to the bucket: as loose objects of their own, or into packs (pack.go). Small chunks
+// share a pack, so that a run over many quiet shards makes few requests.
+
 const (
 	// smallChunk is the uncompressed size below which a chunk shares its pack.
 	smallChunk = 1 << 20
@@ -82,7 +85,10 @@ func (k *packer) write(ctx context.Context, description string, content []byte) 
 // share adds a chunk to the open shared pack, which takes over the chunk's loan.
 func (k *packer) share(ctx context.Context, p *part, c chunk.Chunk, content []byte, loan *rpc.Loan) error {
 	k.mu.Lock()
-	k.entries = append(k.entries, entry{p.Shard.Number, p.Era, c.From, c.To, c.LastMs, c.CRC, c.BatchBytes, uint32(len(content)), uint8(c.Codec)})
+	k.entries = append(k.entries, entry{
+		Shard: p.Shard.Number, Era: p.Era, From: c.From, To: c.To, LastMs: c.LastMs,
+		CRC: c.CRC, BatchBytes: c.BatchBytes, Size: uint32(len(content)), Codec: uint8(c.Codec),
+	})
 	k.chunks = append(k.chunks, content)
 	k.loans = append(k.loans, *loan)
 	*loan = rpc.Loan{}
@@ -104,7 +110,8 @@ func (k *packer) flushIfComplete(ctx context.Context) error {
 	entries, chunks, loans := k.entries, k.chunks, k.loans
 	isComplete := len(entries) > 0 && (k.size >= sharedBytes || k.copying == 0)
 	if isComplete {
-		k.entries, k.chunks, k.loans, k.size = nil, nil, nil, 0
+		k.entries, k.size = nil, 0
+		k.chunks, k.loans = nil, nil
 	}
 	k.mu.Unlock()
 	if !isComplete {

@@ -11,6 +11,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file reads the chunks of a backup in the order of their offsets. A part is what the backup has of one
+// shard. Its chunks are in the packs of its stream (pack.go), or loose in the shard's directory.
+
 const (
 	// streamsAtOnce limits the streams whose packs a walk reads at once.
 	streamsAtOnce = 4

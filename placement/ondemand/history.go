@@ -55,7 +55,9 @@ func (h *History) Measure(r Rules, shard uint32, w Written, nowMs int64) {
 		l = &load{}
 		h.shards[shard] = l
 	}
-	l.now.Bytes, l.now.Records, l.now.Over = l.now.Bytes+w.Bytes, l.now.Records+w.Records, l.now.Over+w.Over
+	l.now.Bytes += w.Bytes
+	l.now.Records += w.Records
+	l.now.Over += w.Over
 	if l.now.Over < r.Interval {
 		return
 	}
@@ -137,6 +139,7 @@ func (h *History) DuePeak(r Rules, stored Peak, nowMs int64) (p Peak, forgetMs i
 		return p, 0, false
 	}
 	p = h.peaks[len(h.peaks)-1]
-	due = p.Demand > 0 && (p.FromMs != stored.FromMs || p.Shards > stored.Shards || r.shardsFor(p.Demand) > r.shardsFor(stored.Demand))
+	needsMore := p.Shards > stored.Shards || r.shardsFor(p.Demand) > r.shardsFor(stored.Demand)
+	due = p.Demand > 0 && (p.FromMs != stored.FromMs || needsMore)
 	return p, r.forgetBefore(nowMs), due
 }

@@ -45,7 +45,8 @@ func (h *History) NextReshard(r Rules, shards []Shard, need Need, nowMs int64) P
 		demand += load.newest()
 	}
 	packed := 0
-	if l.even = need.Even; !l.even {
+	l.even = need.Even
+	if !l.even {
 		packed = l.packed()
 	}
 	h.updatePeak(r, demand, packed, nowMs)
@@ -69,6 +70,7 @@ func (h *History) NextReshard(r Rules, shards []Shard, need Need, nowMs int64) P
 	return Plan{Merges: l.merges(surplus)}
 }
 
+// A look is the shards of a stream and their loads at one moment.
 type look struct {
 	rules  Rules
 	even   bool // see Need.Even
@@ -94,7 +96,8 @@ func (l *look) packed() int {
 	packs, in := 0, 0.0
 	for i, load := range l.loads {
 		d := load.average()
-		if in += d; i == 0 || in > float64(l.rules.SplitRate)/2 {
+		in += d
+		if i == 0 || in > float64(l.rules.SplitRate)/2 {
 			packs, in = packs+1, d
 		}
 	}
@@ -147,8 +150,9 @@ func (l *look) alone(i int) bool {
 	if !s.HasOrigin {
 		return false
 	}
-	from, _ := slices.BinarySearchFunc(l.shards, s.Origin.Start, func(s Shard, k stream.HashKey) int { return s.Keys.End.Compare(k) })
-	to, ends := slices.BinarySearchFunc(l.shards, s.Origin.End, func(s Shard, k stream.HashKey) int { return s.Keys.End.Compare(k) })
+	compareEnd := func(s Shard, k stream.HashKey) int { return s.Keys.End.Compare(k) }
+	from, _ := slices.BinarySearchFunc(l.shards, s.Origin.Start, compareEnd)
+	to, ends := slices.BinarySearchFunc(l.shards, s.Origin.End, compareEnd)
 	all := l.before[to] - l.before[from]
 	if o := l.shards[from].Keys; o.Start.Less(s.Origin.Start) {
 		all -= l.loads[from].average() * share(stream.HashRange{Start: o.Start, End: s.Origin.Start}, o)

@@ -122,7 +122,9 @@ func (l *leader) submit(c *call) {
 		if !known {
 			l.callers[from.name], l.turns = from, append(l.turns, from)
 		}
-		from.calls, from.bytes, l.waitingBytes = append(from.calls, c), from.bytes+c.size, l.waitingBytes+c.size
+		from.calls = append(from.calls, c)
+		from.bytes += c.size
+		l.waitingBytes += c.size
 		l.wake()
 	}
 }
@@ -140,7 +142,9 @@ func (l *leader) next() *call {
 		}
 		c := from.calls[0]
 		from.calls[0] = nil
-		from.calls, from.bytes, l.waitingBytes = from.calls[1:], from.bytes-c.size, l.waitingBytes-c.size
+		from.calls = from.calls[1:]
+		from.bytes -= c.size
+		l.waitingBytes -= c.size
 		if c.ctx.Err() == nil && time.Since(c.arrived) < maxWait {
 			return c
 		}
@@ -273,10 +277,12 @@ func (l *leader) compact(entry *pb.LeaseEntry) bool {
 			return false
 		}
 		entry.EraseBelow = l.texts.beginCompaction(l.log.BeginCompaction())
-		l.compaction, l.dumped, l.growth = &leasestore.Cursor{}, 0, 0
+		l.compaction = &leasestore.Cursor{}
+		l.dumped, l.growth = 0, 0
 	}
 	var done bool
-	if entry.Changes, done = l.store.Dump(l.compaction, dumpPart); done {
+	entry.Changes, done = l.store.Dump(l.compaction, dumpPart)
+	if done {
 		l.log.EndCompaction()
 		l.compaction = nil
 	}

@@ -16,6 +16,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file measures a queue's backlog: how many records are unfinished, and how old the oldest ones are. The counts
+// come from a snapshot of the queue's state. That has no arrival times, so the ages need a read from each shard's leader.
+
 const (
 	// agesTimeout limits the reads of a queue's oldest records.
 	agesTimeout = 2 * time.Second

@@ -14,6 +14,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file connects a queue's dispatch.Leader with the cluster. A mark is a shard leader's report of its log's start
+// and high watermark. The queue watches the marks of its stream to learn of new and expired records.
+
 // watchAgain is the pause before the node asks another node for its marks again.
 const watchAgain = 100 * time.Millisecond
 
@@ -59,7 +62,8 @@ func (s *Service) newQueue(ctx context.Context, c ledger.Config) *queue {
 
 func (q *queue) SetMetadata(state *metadata.State) {
 	q.with(func(l *dispatch.Leader) { l.SetStopped(metadata.ConsumersStopped(state.Stream(q.streamID))) })
-	if settings, shards := state.Stream(q.ledgerID).Queue, state.Shards(q.streamID); settings != q.settings || !slices.Equal(shards, q.shards) {
+	settings, shards := state.Stream(q.ledgerID).Queue, state.Shards(q.streamID)
+	if settings != q.settings || !slices.Equal(shards, q.shards) {
 		q.settings, q.shards = settings, shards
 		q.with(func(l *dispatch.Leader) { l.SetMetadata(settings, shards) })
 		q.service.watchLeaders(q)

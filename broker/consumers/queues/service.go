@@ -22,6 +22,7 @@ import (
 // maxRecords limits the records of one call.
 const maxRecords = 10
 
+// Service serves the gateways' calls for the queues that this node leads.
 type Service struct {
 	host    *shards.Host
 	control *link.Control
@@ -45,7 +46,8 @@ func (s *Service) Run(ctx context.Context) {
 
 // Receive grants visible records. If the caller leaves before the answer, the records become visible again.
 func (s *Service) Receive(ctx context.Context, req *pb.ReceiveRequest) (*pb.ReceiveResponse, error) {
-	if req.Limit < 1 || req.Limit > maxRecords || int64(req.VisibilityMs) > dispatch.MaxHidden.Milliseconds() || len(req.Attempt.GetId()) > 16 {
+	isValidLimit := req.Limit >= 1 && req.Limit <= maxRecords
+	if !isValidLimit || int64(req.VisibilityMs) > dispatch.MaxHidden.Milliseconds() || len(req.Attempt.GetId()) > 16 {
 		return nil, stream.Errorf(stream.Invalid, "queues.Receive", "the limit, the visibility or the attempt is out of range")
 	}
 	wait := time.NewTimer(time.Duration(req.WaitMs) * time.Millisecond)

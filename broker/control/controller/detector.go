@@ -169,7 +169,8 @@ func (d *detector) updateOne(now time.Time, unchanged func(*pb.Broker) time.Dura
 		w.reportedLag, w.health = old.reportedLag, old.health
 		w.lastBeat, w.lagAtBeat = old.lastBeat, old.lagAtBeat
 	}
-	w.fencedAt, w.returns, w.eligibleAt, w.awayAt = old.fencedAt, old.returns, old.eligibleAt, old.awayAt
+	w.fencedAt, w.awayAt = old.fencedAt, old.awayAt
+	w.returns, w.eligibleAt = old.returns, old.eligibleAt
 	switch {
 	case old.incarnation == b.Incarnation && old.alive() == w.alive():
 		w.since, w.beats = old.since, old.beats
@@ -213,7 +214,9 @@ func (d *detector) beat(now time.Time, b beat) bool {
 	w.lastBeat, w.lagAtBeat = now, d.totalLag(now)
 	w.beats++
 	w.reportedLag, w.health = b.lag, b.health
-	w.probed, w.probeDue, w.wasLeader, w.deathReason, w.overdue = false, false, false, "", false
+	w.probed, w.probeDue = false, false
+	w.wasLeader, w.overdue = false, false
+	w.deathReason = ""
 	return true
 }
 
@@ -250,7 +253,8 @@ func (d *detector) retry(node string) {
 
 // tick decides about all brokers. It may be called early.
 func (d *detector) tick(now time.Time) verdict {
-	d.lag, d.lastTick, d.pause = d.totalLag(now), now, link.HeartbeatEvery
+	d.lag = d.totalLag(now)
+	d.lastTick, d.pause = now, link.HeartbeatEvery
 	var v verdict
 	var dead []decision
 	mostAreLate := d.mostAreLate(now)

@@ -13,6 +13,9 @@ import (
 	"shardstream/stream"
 )
 
+// Each broker reports its disk's capacity and the sizes of its replicas. The metadata stores none of that, so a new
+// controller waits for the reports before it begins a copy.
+
 const (
 	// reportPatience is how long copies wait for a broker's first report of its disk.
 	reportPatience = 10 * time.Second

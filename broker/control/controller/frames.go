@@ -9,6 +9,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// A frame is one numbered write of a broker's journal. This file proposes NoteFrames, the controller's periodic command.
+
 // NoteEvery is how often the controller writes to the metadata which journal frames the
 // brokers have made durable.
 const NoteEvery = 10 * time.Second

@@ -11,6 +11,9 @@ import (
 	"shardstream/stream"
 )
 
+// The shards on the same brokers form a group. Its leaders gather on one broker while the load is light, and spread over
+// all when that broker is busy. Package placement has the rule, and this file gives it the loads from the heartbeats.
+
 // lookAtLoadsEvery is how often the controller checks whether a group must spread or gather. Brokers
 // measure their load once a second.
 const lookAtLoadsEvery = time.Second
@@ -108,7 +111,8 @@ func (s *Service) Leaders() *pb.LeadersStatus {
 		case !light:
 			status.Busy++
 		default:
-			if status.Calming++; conditions.Hold == "" && (status.Calming == 1 || wait.Milliseconds() < status.GathersInMs) {
+			status.Calming++
+			if conditions.Hold == "" && (status.Calming == 1 || wait.Milliseconds() < status.GathersInMs) {
 				status.GathersInMs = max(0, wait.Milliseconds())
 			}
 		}

@@ -11,6 +11,9 @@ import (
 	"shardstream/stream"
 )
 
+// A group is a set of brokers that hold the replicas of the same shards. This file moves shards between groups. A move
+// first adds the replicas that the shard lacks in its new group, and drops the others when those are in sync.
+
 const (
 	// regroupSlots replaces slotsPerNode for the moves that no operator has asked for.
 	regroupSlots = 4 * placement.LargeCopy

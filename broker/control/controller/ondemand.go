@@ -15,6 +15,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file scales on-demand streams. Shard leaders report what clients write, package ondemand decides which shards to
+// split or merge, and the controller proposes that.
+
 // notePause is the smallest number of intervals between two commands that store the
 // streams' demand peaks.
 const notePause = 5

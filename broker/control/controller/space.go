@@ -10,6 +10,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file estimates, for a plan, how full each disk will be when the running copies have ended. A copy is a replica
+// that is still catching up. The plan aborts the copies that no longer fit.
+
 // An unfinishedCopy is a replica that the plan may abort.
 type unfinishedCopy struct {
 	id        uint64

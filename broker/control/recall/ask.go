@@ -14,6 +14,9 @@ import (
 	"shardstream/stream"
 )
 
+// Before a node joins raft, it asks its peers what they remember of its disk. If one remembers a later start or a longer
+// journal, the disk is an old copy, as from a snapshot, and the node must continue as a new disk.
+
 const (
 	callTimeout = time.Second
 	askPause    = 250 * time.Millisecond

@@ -16,6 +16,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// A lease table has the checkpoints of a KCL application. When a mirror replaces a stream, the stream's tables are kept as
+// snapshots. This file turns them into tables again if an operator undeletes the stream.
+
 // abandonedAfter is how long a request may take from the replacement of a table to that of its stream.
 const abandonedAfter = time.Minute
 

@@ -15,6 +15,9 @@ import (
 	"shardstream/stream"
 )
 
+// A founder promises to form only one cluster, with one list of founders (rules.go). This file keeps that promise on the
+// disk, so that it survives a crash.
+
 const promiseFile = "promise.json"
 
 // promiseJSON is the content of promise.json.

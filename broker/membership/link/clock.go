@@ -64,7 +64,8 @@ func (c *Clock) observe(clusterMs int64, sent time.Duration) {
 	if c.known && trip > slowAnswer && now-c.agreedAt < exactFor {
 		return // the stored time is more exact
 	}
-	c.known, c.agreedMs, c.agreedAt = true, clusterMs, sent+trip/2
+	c.known = true
+	c.agreedMs, c.agreedAt = clusterMs, sent+trip/2
 }
 
 // ClusterMs returns the cluster's current time in Unix ms.

@@ -264,8 +264,10 @@ func (s *Session) exchange(ctx context.Context, cancel context.CancelFunc, leade
 
 func (s *Session) heartbeat(number uint64) *pb.Beat {
 	b := s.cfg.Describe()
-	b.ClusterId, b.NodeId, b.Incarnation = s.control.ClusterID(), s.control.Node, s.cfg.Incarnation
-	b.Number, b.ClockMs, b.LagUs = number, s.control.Clock.Wall(), s.Lag().Microseconds()
+	b.ClusterId, b.NodeId = s.control.ClusterID(), s.control.Node
+	b.Incarnation, b.Number = s.cfg.Incarnation, number
+	b.ClockMs = s.control.Clock.Wall()
+	b.LagUs = s.Lag().Microseconds()
 	return b
 }
 

@@ -1,5 +1,12 @@
 // Package archive moves the older records of shards to a bucket, and reads them from there. It works
 // for the shards that its node leads. DESIGN.md describes the design and the invariants T1 to T4.
+//
+// These terms recur:
+//   - A chunk is an object with the batches of a range of one shard's offsets.
+//   - The local time is how long records stay on the brokers' disks (Config.After).
+//   - A round is one pass over the shards, which uploads, commits and trims (upload.go).
+//   - The marker is an object that identifies the archive, so a wrong or emptied location lacks it.
+//   - A stamp is an object by which brokers tell the bucket and the cluster from their copies (stamps.go).
 package archive
 
 import (
@@ -116,7 +123,10 @@ type failure struct {
 
 func New(cfg Config, control *link.Control, incarnation uint64, logger *slog.Logger) *Archive {
 	cfg.CacheBytes, cfg.ChunkBytes = cmp.Or(cfg.CacheBytes, 256<<20), cmp.Or(cfg.ChunkBytes, defaultChunkBytes)
-	a := &Archive{cfg: cfg, control: control, incarnation: incarnation, logger: logger, cache: newCache(cfg.CacheBytes, cfg.DiskCache), newID: uuid.New().String()}
+	a := &Archive{
+		cfg: cfg, control: control, incarnation: incarnation, logger: logger,
+		cache: newCache(cfg.CacheBytes, cfg.DiskCache), newID: uuid.New().String(),
+	}
 	a.encoding = make(chan struct{}, chunk.Concurrency())
 	a.uploads = make(chan struct{}, maxSending)
 	a.wake = make(chan struct{}, 1)
@@ -234,7 +244,8 @@ func (a *Archive) join(ctx context.Context) error {
 	c := &pb.JoinArchive{NodeId: a.control.Node, Incarnation: a.incarnation, Location: a.cfg.Location}
 	switch {
 	case slices.Contains(markers, markerOf(cluster)):
-		if c.ArchiveId = cluster.Archive.Id; cluster.RefoundedMs != 0 && !slices.Contains(markers, ownershipKey(cluster)) {
+		c.ArchiveId = cluster.Archive.Id
+		if cluster.RefoundedMs != 0 && !slices.Contains(markers, ownershipKey(cluster)) {
 			err = a.put(ctx, ownershipKey(cluster), []byte(markerText))
 		}
 		a.noteOwnership(cluster, markers)

@@ -14,6 +14,10 @@ import (
 	"shardstream/internal/wait"
 )
 
+// A compressed chunk is one zstd frame, so a reader needs the whole object. The cache therefore keeps each chunk
+// until it is finished, which means that its reader has reached its end. If the memory is short, unfinished chunks
+// go to temporary files (package spill). The cache also has pages, which are parts of the bucket's listing.
+
 const (
 	// loadsAtOnce limits the downloads for readers, and apart from them the listings. Read-ahead may use half of them.
 	loadsAtOnce = 16
@@ -234,7 +238,8 @@ func (c *cache) fill(e *entry, l load) {
 	c.loading -= l.size
 	c.setLocked(e, size+keyCost, false)
 	c.freeMemoryLocked()
-	e.err, e.ended, e.usedAt = err, time.Now(), time.Now()
+	e.err = err
+	e.ended, e.usedAt = time.Now(), time.Now()
 	<-c.slotsOf(l)
 	close(e.done)
 }
@@ -262,7 +267,8 @@ func (c *cache) removeLocked(e *entry) {
 	c.order.Remove(e.place)
 	e.place = nil
 	delete(c.entries, e.key)
-	if c.pages[e.dir] = slices.DeleteFunc(c.pages[e.dir], func(p *entry) bool { return p == e }); len(c.pages[e.dir]) == 0 {
+	c.pages[e.dir] = slices.DeleteFunc(c.pages[e.dir], func(p *entry) bool { return p == e })
+	if len(c.pages[e.dir]) == 0 {
 		delete(c.pages, e.dir)
 	}
 	c.setLocked(e, 0, true)

@@ -34,7 +34,8 @@ type keySet struct {
 func (d *keySet) set(key string, member bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.keys = slices.DeleteFunc(d.keys, func(k string) bool { return k == key }); member {
+	d.keys = slices.DeleteFunc(d.keys, func(k string) bool { return k == key })
+	if member {
 		d.keys = append(d.keys[max(0, len(d.keys)+1-maxCorrupt):], key)
 	}
 }
@@ -65,7 +66,8 @@ func (a *Archive) walk(ctx context.Context, s Shard, sh *pb.Shard, o uint64, unt
 			page = parseKeys(dir, keys)
 		}
 		c := pick(page, dir, sh, o)
-		if c.From = o; !c.givenUp && c.LastMs >= s.Cutoff && c.To > metadata.DeletableEnd(sh) {
+		c.From = o
+		if !c.givenUp && c.LastMs >= s.Cutoff && c.To > metadata.DeletableEnd(sh) {
 			if err := f(c); err != nil {
 				return o, err
 			}
@@ -146,13 +148,17 @@ func (a *Archive) Check(ctx context.Context, s Shard, req *pb.CheckArchiveReques
 			}
 		}
 		if c.From < logStart {
-			lost := &pb.LostChunks{StreamId: uint64(id.Stream), Shard: id.Number, Start: c.From, End: min(c.To, logStart), AfterMs: afterMs, BeforeMs: c.LastMs, Object: c.dir}
+			lost := &pb.LostChunks{
+				StreamId: uint64(id.Stream), Shard: id.Number, Object: c.dir,
+				Start: c.From, End: min(c.To, logStart), AfterMs: afterMs, BeforeMs: c.LastMs,
+			}
 			if c.key != "" {
 				lost.Object, lost.Damaged = c.key, true
 			}
 			answer.Lost = append(answer.Lost, lost)
 		}
-		if c.From = max(c.From, logStart); c.From < c.To {
+		c.From = max(c.From, logStart)
+		if c.From < c.To {
 			return a.mend(ctx, s, c)
 		}
 		return nil

@@ -40,9 +40,11 @@ func (a *Archive) expire(ctx context.Context, j *job, until time.Time) error {
 			return err
 		}
 		change := j.edit()
-		change.Start, change.FirstMs, change.Size = start, firstMs, size
+		change.Start, change.FirstMs = start, firstMs
+		change.Size = size
 	}
-	j.expiredAt, j.expiredMs, j.expiredTo = time.Now(), j.Cutoff, deletable
+	j.expiredAt = time.Now()
+	j.expiredMs, j.expiredTo = j.Cutoff, deletable
 	return nil
 }
 

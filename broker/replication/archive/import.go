@@ -75,7 +75,8 @@ func (s *importedShard) reached() uint64 { return uint64(s.batches[len(s.batches
 // store begins the upload of a shard's incomplete chunk, which ends at an offset.
 func (m *Importer) store(s *importedShard, to uint64) {
 	from, batches := s.from, s.batches
-	s.from, s.batches, s.size = to, nil, 0
+	s.from = to
+	s.batches, s.size = nil, 0
 	m.uploads.Go(func() error { return m.put(encode(s.dir, from, to, batches, true)) })
 }
 

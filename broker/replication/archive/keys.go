@@ -113,7 +113,9 @@ func pick(objects []object, dir string, sh *pb.Shard, o uint64) object {
 		c.firstMs, c.LastMs = span.LastMs, span.LastMs
 	}
 	givenUp, until := metadata.IsLossAccepted(sh, o)
-	c.dir, c.From, c.To, c.givenUp = dir, max(c.From, from), min(c.To, span.End, until), givenUp
+	c.dir, c.givenUp = dir, givenUp
+	c.From = max(c.From, from)
+	c.To = min(c.To, span.End, until)
 	return c
 }
 

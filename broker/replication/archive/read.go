@@ -15,6 +15,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file reads a shard as one log: from the archive's chunks below the local log's start, and from the replica
+// after that. The metadata has no index of chunks, so a listing of the bucket finds the chunk of an offset (keys.go).
+
 const (
 	// readAhead is how many chunks after a reader's chunk are loaded in advance.
 	readAhead = 3
@@ -151,7 +154,8 @@ func (a *Archive) Read(ctx context.Context, s Shard, from stream.Offset, maxReco
 			return r, nil
 		}
 		if !p.empty() && uint64(visible) < p.end {
-			if r.Start = stream.Offset(p.start); maxRecords <= 0 {
+			r.Start = stream.Offset(p.start)
+			if maxRecords <= 0 {
 				return r, nil
 			}
 			first, err := a.search(ctx, p, max(uint64(visible), p.start), s.Cutoff, true)
@@ -197,7 +201,8 @@ func (a *Archive) Examine(ctx context.Context, id stream.ShardID, o stream.Offse
 	}
 	if e := a.cache.peek(c.key); e != nil {
 		if b, _ := e.first(fromOffset(uint64(o))); b != nil {
-			r.ArrivalMs, r.Exact, r.Size = b.Arrival(), true, uint64(e.bytes)/(c.To-c.From)+1
+			r.ArrivalMs, r.Exact = b.Arrival(), true
+			r.Size = uint64(e.bytes)/(c.To-c.From) + 1
 		}
 	}
 	return r
@@ -244,7 +249,8 @@ func (a *Archive) search(ctx context.Context, p part, lo uint64, ms int64, exact
 			if b != nil {
 				first = min(first, uint64(b.Base()))
 			}
-			if lo = min(max(first, lo), hi); first < c.To {
+			lo = min(max(first, lo), hi)
+			if first < c.To {
 				return lo, nil
 			}
 		}
@@ -281,7 +287,8 @@ func (a *Archive) batches(ctx context.Context, p part, from uint64, maxRecords, 
 			maxBytes -= b.UncompressedLen()
 			maxRecords -= int(b.End() - max(stream.Offset(from), b.Base()))
 		}
-		if from = c.To; maxRecords >= 0 { // otherwise the reader comes back for the rest of the last batch
+		from = c.To
+		if maxRecords >= 0 { // otherwise the reader comes back for the rest of the last batch
 			a.cache.release(e)
 		}
 	}

@@ -117,7 +117,8 @@ func (j *job) finishUpload() (bool, error) {
 	j.uploaded += s.bytes
 	change := j.edit()
 	if j.isArchiveEmpty() {
-		change.Start, change.FirstMs, change.Size = s.from, s.firstMs, nil
+		change.Start, change.FirstMs = s.from, s.firstMs
+		change.Size = nil
 	}
 	if change.To == 0 {
 		change.From = s.from

@@ -40,7 +40,8 @@ func archivedSize(sh *pb.Shard) *pb.ArchiveSize {
 
 // isGivenUp reports whether the offsets [from, to) are none, or an operator has accepted their loss.
 func isGivenUp(sh *pb.Shard, from, to uint64) bool {
-	return from >= to || slices.ContainsFunc(sh.Recoveries, func(r *pb.Recovery) bool { return !r.BehindEnd && r.Start <= from && to <= r.End })
+	covers := func(r *pb.Recovery) bool { return !r.BehindEnd && r.Start <= from && to <= r.End }
+	return from >= to || slices.ContainsFunc(sh.Recoveries, covers)
 }
 
 // listSizes returns one page of the chunks that end after an offset, and their sizes by key.

@@ -112,7 +112,8 @@ func (a *Archive) findOwnStamp(ctx context.Context) error {
 // joins, restarts or returns.
 func (a *Archive) peers(state *metadata.State) (peers []*pb.Broker, description string) {
 	for _, b := range state.Brokers() {
-		if b.NodeId != a.control.Node && b.State != pb.BrokerState_BROKER_STATE_GONE && slices.Contains(state.Cluster().GetArchive().GetNodes(), b.NodeId) {
+		hasFoundMarker := slices.Contains(state.Cluster().GetArchive().GetNodes(), b.NodeId)
+		if b.NodeId != a.control.Node && b.State != pb.BrokerState_BROKER_STATE_GONE && hasFoundMarker {
 			peers, description = append(peers, b), description+fmt.Sprintln(b.NodeId, b.Incarnation, isDown(b))
 		}
 	}

@@ -16,6 +16,10 @@ import (
 	"shardstream/stream"
 )
 
+// A sweep is the archive's garbage collection, which the raft leader runs every hour. It deletes the chunks to which
+// the metadata no longer refers. Most sweeps list only the directories of shards whose start has moved, or that are
+// gone, so idle shards cost no request.
+
 const (
 	// grace is how long a chunk stays after the metadata has stopped naming it (T2).
 	grace = time.Hour
@@ -187,7 +191,8 @@ func (a *Archive) nextGarbage(ctx context.Context, state *metadata.State, r *key
 		if key <= r.after {
 			continue
 		}
-		if r.after = key; key > r.until {
+		r.after = key
+		if key > r.until {
 			break
 		}
 		if is, dir := garbage(state, key); is {

@@ -13,6 +13,14 @@ import (
 	"shardstream/stream"
 )
 
+// A node archives the shards that it leads in rounds. Only the last of these steps deletes anything (T1):
+//
+//  1. Find the marker in the bucket, and store a new stamp if an upload is due (stamps.go).
+//  2. Once in each epoch, verify that a shard's newest chunks exist (check.go).
+//  3. Upload the chunks that are due, and find the expired ones. Both steps have a time limit.
+//  4. Check the marker and the stamp again, and commit the shards' changes to the metadata.
+//  5. Trim each log, at most to the archived end in this node's metadata.
+
 const (
 	// workers is how many shards a node archives at once. Each worker holds about two chunks.
 	workers = 4
@@ -230,7 +238,8 @@ func (a *Archive) jobs(shards []Shard) (jobs []*job, lacking map[stream.ShardID]
 		id, status := s.Key().Shard, s.Status()
 		state := a.control.Meta.State()
 		of, sh := state.Stream(uint64(id.Stream)), state.Shard(uint64(id.Stream), id.Number)
-		if metadata.IsLedger(of) || !status.Leading || sh.GetEpoch() != uint32(status.Epoch) || of.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING {
+		leadsThisEpoch := status.Leading && sh.GetEpoch() == uint32(status.Epoch)
+		if metadata.IsLedger(of) || !leadsThisEpoch || of.GetStatus() == pb.StreamStatus_STREAM_STATUS_DELETING {
 			continue
 		}
 		p := known[id]
@@ -240,7 +249,8 @@ func (a *Archive) jobs(shards []Shard) (jobs []*job, lacking map[stream.ShardID]
 		a.progress[id] = p
 		allowed, evictMs := a.Takes(of), a.evictBefore(sh)
 		jobs = append(jobs, &job{
-			Shard: s, progress: p, id: id, meta: sh, start: uint64(status.Start), dir: dirOf(state.Cluster().GetId(), id, metadata.Era(sh)),
+			Shard: s, progress: p, id: id, meta: sh, start: uint64(status.Start),
+			dir:     dirOf(state.Cluster().GetId(), id, metadata.Era(sh)),
 			allowed: allowed, wanted: allowed && (a.outlasts(of) || evictMs != 0), evictMs: evictMs, trimmedMs: of.TrimmedBeforeMs,
 		})
 		for _, r := range sh.Replicas {
@@ -266,7 +276,10 @@ func (j *job) next() uint64 { return max(metadata.ArchivedEnd(j.meta), j.start, 
 func (j *job) edit() *pb.ArchiveChange {
 	if j.change == nil {
 		old := j.meta.GetArchive()
-		j.change = &pb.ArchiveChange{StreamId: uint64(j.id.Stream), Shard: j.id.Number, Epoch: j.epoch, Start: old.GetStart(), FirstMs: old.GetFirstMs(), Size: old.GetSize()}
+		j.change = &pb.ArchiveChange{
+			StreamId: uint64(j.id.Stream), Shard: j.id.Number, Epoch: j.epoch,
+			Start: old.GetStart(), FirstMs: old.GetFirstMs(), Size: old.GetSize(),
+		}
 	}
 	return j.change
 }
@@ -276,7 +289,8 @@ func (a *Archive) findOldest(j *job) error {
 	if j.wanted && j.oldestMs != 0 && j.oldest == j.next() {
 		return nil
 	}
-	if j.oldest, j.oldestMs = j.next(), 0; !j.wanted {
+	j.oldest, j.oldestMs = j.next(), 0
+	if !j.wanted {
 		return nil
 	}
 	r, err := j.Replica.Read(stream.Offset(j.oldest), 0, 1, 1)
@@ -318,7 +332,8 @@ func (a *Archive) work(ctx context.Context, j *job, stamped bool, until time.Tim
 	}
 	for stamped && a.isDue(j) {
 		if j.sending == nil {
-			if j.more = !time.Now().Before(until); j.more {
+			j.more = !time.Now().Before(until)
+			if j.more {
 				break
 			}
 			if err := a.beginUpload(ctx, j, a.mayBeIncomplete(j)); err != nil || j.sending == nil {
@@ -386,7 +401,8 @@ func (a *Archive) findEnd(ctx context.Context, j *job) error {
 		if from := min(c.From, j.start); change.To == 0 && old.Start == end && from > end && !a.missing(j, dir, end, from, afterMs, c.firstMs) {
 			change.Start, change.FirstMs = from, c.firstMs
 		}
-		change.From, change.To, change.LastMs = end, min(c.To, j.start), max(change.LastMs, c.LastMs)
+		change.From, change.To = end, min(c.To, j.start)
+		change.LastMs = max(change.LastMs, c.LastMs)
 		return c.To < j.start, nil
 	})
 	if found := max(end, change.To); err == nil && found < j.start {
@@ -396,7 +412,8 @@ func (a *Archive) findEnd(ctx context.Context, j *job) error {
 			beforeMs = first[0].Arrival()
 		}
 		if a.missing(j, dir, found, j.start, max(afterMs, change.LastMs), beforeMs) {
-			change.From, change.To, change.LastMs = end, j.start, beforeMs
+			change.From, change.To = end, j.start
+			change.LastMs = beforeMs
 		}
 	}
 	if err != nil {

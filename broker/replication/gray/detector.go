@@ -1,5 +1,8 @@
 // Package gray detects gray failures: brokers that run, but are far slower than their peers. DESIGN.md has the rules.
 //
+// Each broker's Detector compares disks, followers and links with their peers, and reports its findings with the
+// heartbeats. The Raft leader's Judge turns the findings into one verdict for each broker. Only verdicts have effects.
+//
 // A wrong verdict costs a replica's place in the in-sync set or a move of leaderships, and never a record.
 package gray
 

@@ -9,6 +9,10 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file finds a broker whose disk is far slower than those of its peers. Each broker reports the median latency
+// of its journal's syncs, and the Judge compares those once a second, which is a round. A busy broker would look slow
+// beside idle ones, so it is compared only with brokers that write at least half as much.
+
 const (
 	// minSlowSync is the least latency of a slow disk. A spinning disk needs about 10 ms.
 	minSlowSync = 50 * time.Millisecond

@@ -10,6 +10,10 @@ import (
 	"shardstream/stream"
 )
 
+// This file finds a follower for which this node's leaders persistently wait far longer than for the other
+// follower (waits.go). A probe must then show that the path to the other follower has room. Otherwise this node's own
+// link is the bottleneck, and the backlog has built up at one follower only by chance.
+
 // recovered is the most outlying time in the window with which a slow follower counts as well again.
 const recovered = persistTime / 10
 

@@ -12,6 +12,9 @@ import (
 	"shardstream/stream"
 )
 
+// If this node's leaders wait long for two followers, the cause is its own link or a general overload. This file tells
+// them apart: it has the same probe run on all three paths between this node and those followers.
+
 const (
 	// goodChecksToClear is how many comparisons in a row must find nothing before this node's link counts as good again.
 	goodChecksToClear = 2
@@ -26,7 +29,8 @@ func slowToTwo(all map[stream.NodeID]waits) (peers [2]stream.NodeID, ok bool) {
 	var first, second window
 	for node, w := range all {
 		if w.long.total() > first.total() {
-			peers, first, second = [2]stream.NodeID{node, peers[0]}, w.long, first
+			peers = [2]stream.NodeID{node, peers[0]}
+			first, second = w.long, first
 		} else if w.long.total() > second.total() {
 			peers[1], second = node, w.long
 		}

@@ -9,6 +9,9 @@ import (
 	"shardstream/internal/netpath"
 )
 
+// This file measures how long this node's leaders wait for the acknowledgements from each other node. It adds up time
+// instead of counting slow batches, because packet loss stalls only a few batches, but each for a long time.
+
 const (
 	// minLate is the least delay of an acknowledgement that counts as long, beyond the round trips to the follower and its syncs.
 	minLate = 30 * time.Millisecond

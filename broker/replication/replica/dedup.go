@@ -11,6 +11,10 @@ import (
 	"shardstream/stream"
 )
 
+// This file recognises a repeat, which is a retry of a put that the log already has (I22). A gateway's retry has the same
+// request id, and an AWS SDK's retry has the same invocation id and a higher attempt. A record's ordinal is its position
+// in the request.
+
 // remembered has the fields of a batch by which a repeat is recognised.
 type remembered struct {
 	request, invocation [16]byte
@@ -93,7 +97,8 @@ func ordinalsOf(b stream.Batch, n int) (o ordinals) {
 	i := 0
 	for ordinal := range b.Ordinals() {
 		o.add(ordinal, i == 0)
-		if i++; i >= n {
+		i++
+		if i >= n {
 			break
 		}
 	}
@@ -161,7 +166,8 @@ func beginsWith(b stream.Batch, n, bytes int) bool {
 		return bytes <= b.RecordBytes()-(b.Count()-n)*stream.RecordHeaderSize
 	}
 	for size := range b.Sizes() {
-		if n--; n < 0 {
+		n--
+		if n < 0 {
 			break
 		}
 		bytes -= stream.RecordHeaderSize + size
@@ -255,7 +261,8 @@ func (t *dedupTable) forgetFirst() {
 
 func (t *dedupTable) expire(now time.Duration) {
 	for t.list.len() > 0 && t.oldest < now-stream.RepeatWindow {
-		if t.oldest = t.list.at(0).since; t.oldest >= now-stream.RepeatWindow || t.awaitsReplay(t.list.at(0), now) {
+		t.oldest = t.list.at(0).since
+		if t.oldest >= now-stream.RepeatWindow || t.awaitsReplay(t.list.at(0), now) {
 			break
 		}
 		t.forgetFirst()
@@ -281,7 +288,9 @@ func (t *dedupTable) renewUncommitted(hw stream.Offset, now time.Duration) {
 // awaitsReplay reports whether to keep s after RepeatWindow, because its signature may still be
 // valid. It returns false once maxReplayBytes or half of the memory is in use, to leave room for retries.
 func (t *dedupTable) awaitsReplay(s *remembered, now time.Duration) bool {
-	return s.request == stream.SignedID(s.request) && s.since >= now-stream.ReplayWindow && t.memory.Used() < min(t.memory.Limit/2, maxReplayBytes)
+	return s.request == stream.SignedID(s.request) &&
+		s.since >= now-stream.ReplayWindow &&
+		t.memory.Used() < min(t.memory.Limit/2, maxReplayBytes)
 }
 
 // rebuild allocates the list and the slots at the size that they need now. Neither shrinks by itself.

@@ -7,6 +7,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file has how a leader serves readers, who see only the records between the first visible offset and the high
+// watermark (I12), and how it deletes old records.
+
 // serving returns the high watermark if this replica leads. settled reports whether the high
 // watermark is at least as high as that of all previous leaders. That is certain when the leader
 // has committed all records that it had at its election (I12).
@@ -230,7 +233,9 @@ func (r *Replica) ReadWith(source Source, from stream.Offset, cutoff int64, maxR
 		want := min(maxBytes, min(maxRecords, readStep/recordSize+1)*recordSize)
 		batches, err := source.Read(from, hw, want-want*int(r.saving.Load())/savingUnit)
 		if !searched && len(res.Batches) == 0 && (len(batches) == 0 || batches[0].Base() > from || batches[0].Arrival() < cutoff) {
-			if res.Start, searched = r.firstVisible(cutoff, hw), true; res.Start > from {
+			res.Start = r.firstVisible(cutoff, hw)
+			searched = true
+			if res.Start > from {
 				from = res.Start
 				continue // an error concerned expired records
 			}

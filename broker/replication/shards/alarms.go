@@ -11,6 +11,9 @@ import (
 	"shardstream/stream"
 )
 
+// An alarm reports a state that the replication protocol excludes, such as a follower that lacks records which it had
+// acknowledged. This file keeps the last alarm about each broker, for `cluster status`.
+
 // alarmsLast is how long the node's status has an alarm.
 const alarmsLast = 15 * time.Minute
 
@@ -24,7 +27,8 @@ func (e *env) Alarm(r *replica.Replica, suspect stream.NodeID, what string) {
 	e.logger.Error("a broker's copy of a shard lacks records; see `shardstream cluster status`", "broker", suspect, "shard", id, "what", what)
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.alarms[suspect] = alarm{&pb.Alarm{Suspect: string(suspect), StreamId: uint64(id.Stream), Shard: id.Number, What: what}, e.Elapsed()}
+	message := &pb.Alarm{Suspect: string(suspect), StreamId: uint64(id.Stream), Shard: id.Number, What: what}
+	e.alarms[suspect] = alarm{message, e.Elapsed()}
 }
 
 func (e *env) Dropped(key stream.ReplicaKey, from, end stream.Offset, lastArrival int64) {

@@ -38,7 +38,8 @@ func (s Appends) Exchange(calls grpc.BidiStreamingServer[pb.AppendFrame, pb.Resu
 		if err != nil {
 			return err
 		}
-		records, size, began := s.Data.Host.records, sizeOf(f.Batches), time.Now()
+		records := s.Data.Host.records
+		size, began := sizeOf(f.Batches), time.Now()
 		submit := func(refusal error) {
 			results := make([]appendResult, len(f.Batches))
 			for i := range results {

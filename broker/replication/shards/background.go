@@ -12,6 +12,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file removes records from the logs: those that have expired, and those that contradict the archive after an
+// operator has recovered a shard.
+
 const (
 	// trimEvery is how often leaders look for expired records in their logs. Reads never return expired
 	// records, even before a trim.

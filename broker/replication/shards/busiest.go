@@ -12,6 +12,9 @@ import (
 	"shardstream/stream"
 )
 
+// While load saturates this node's disk, this file finds the streams with the most traffic, so that `cluster status`
+// can name them.
+
 const (
 	sampleTrafficEvery = 2 * time.Second
 	// trafficSamples is how many earlier samples a rate spans at most. A saturated disk commits its puts in bursts.

@@ -214,7 +214,8 @@ func (s *Data) appendOne(sb *pb.ShardBatch, options replica.AppendOptions, r *ap
 	size, records := b.DataBytes(), b.Count()
 	base, arrival, err := h.Append(b, options, r.done)
 	if err != nil || b.Epoch() != 0 {
-		r.traffic, r.bytes, r.records = &h.traffic, size, records
+		r.traffic = &h.traffic
+		r.bytes, r.records = size, records
 	}
 	if err != nil {
 		return err
@@ -271,7 +272,8 @@ func isTooLarge(req *pb.ReadRequest, r replica.ReadResult) bool {
 }
 
 func (s *Data) read(ctx context.Context, req *pb.ReadRequest, space *rpc.Space, hold *membudget.Hold) (replica.ReadResult, error) {
-	id, from, forQueue := shardOf(req.Shard), stream.Offset(req.Offset), req.ForQueue
+	id, from := shardOf(req.Shard), stream.Offset(req.Offset)
+	forQueue := req.ForQueue
 	maxRecords, maxBytes := min(int(req.MaxRecords), maxReadRecords), min(int(req.MaxBytes), rpc.MaxReadBytes)
 	h, err := s.Host.reading(id)
 	if err != nil {

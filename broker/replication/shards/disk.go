@@ -14,6 +14,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// The controller places replicas by the disks' usage, so each node reports its own. If the disk is above its high-water
+// mark, the report also asks for an eviction: the shard leaders then move the older records to the archive early.
+
 const (
 	// reportEvery is the time between two reports of a disk, and reportOften that time while a disk is filling up.
 	reportEvery = time.Second

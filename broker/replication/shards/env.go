@@ -49,8 +49,10 @@ var _ replica.Env = (*env)(nil)
 
 func newEnv(node stream.NodeID, incarnation uint64, c *link.Clock, ctl *link.Control, logger *slog.Logger) *env {
 	return &env{
-		node: node, incarnation: incarnation, clock: c, control: ctl, logger: logger, gray: gray.New(), diskLoad: new(diskhealth.Load),
-		ticks: newRounds(replica.TickEvery, (*replica.Replica).Tick), hedges: newRounds(replica.HedgeEvery, (*replica.Replica).Hedge),
+		node: node, incarnation: incarnation, clock: c, control: ctl, logger: logger,
+		gray: gray.New(), diskLoad: new(diskhealth.Load),
+		ticks:       newRounds(replica.TickEvery, (*replica.Replica).Tick),
+		hedges:      newRounds(replica.HedgeEvery, (*replica.Replica).Hedge),
 		wakeChanges: make(chan struct{}, 1), alarms: make(map[stream.NodeID]alarm),
 		changes: make(map[*replica.Replica]*pb.InSyncChange), seals: make(map[*replica.Replica]*pb.Seal),
 		suspect: make(map[uint64]*pb.ReplicaRef), created: make(map[uint64]*pb.ReplicaRef),

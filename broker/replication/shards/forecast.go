@@ -17,6 +17,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file predicts when this node's disk will be full. It assumes that each stream keeps its current rate, and grows
+// until its retention, its size limit or the archive removes records as fast as they arrive.
+
 const (
 	// A stream's current rate is its average over rateWindow, or over the age of its records if that is at least minRateWindow.
 	rateWindow    = 15 * time.Minute
@@ -96,7 +99,8 @@ func (h *Host) growth(archiveKeepsUp bool) []*streamGrowth {
 	var periods []recordlog.Period
 	h.each(func(s *hosted) {
 		of := state.Stream(uint64(s.Key().Shard.Stream))
-		if periods = s.log.AppendPeriods(periods[:0]); len(periods) == 0 || of == nil || metadata.IsLedger(of) {
+		periods = s.log.AppendPeriods(periods[:0])
+		if len(periods) == 0 || of == nil || metadata.IsLedger(of) {
 			return
 		}
 		g := byID[of.Id]
@@ -147,7 +151,8 @@ func (h *Host) storedGrowth(state *metadata.State, id uint64) *pb.StoredGrowth {
 func (h *Host) ledLogs(state *metadata.State, id uint64) iter.Seq2[*pb.Shard, *recordlog.Replica] {
 	return func(yield func(*pb.Shard, *recordlog.Replica) bool) {
 		for _, shard := range state.Shards(id) {
-			leader := stream.ReplicaKey{Shard: stream.ShardID{Stream: stream.StreamID(id), Number: shard.Number}, Replica: stream.ReplicaID(shard.Leader)}
+			shardID := stream.ShardID{Stream: stream.StreamID(id), Number: shard.Number}
+			leader := stream.ReplicaKey{Shard: shardID, Replica: stream.ReplicaID(shard.Leader)}
 			if log := h.records.Replica(leader); log != nil && !yield(shard, log) {
 				return
 			}

@@ -98,7 +98,9 @@ func (h *Host) sampleLags(sample lagSample, state *metadata.State, s *hosted) {
 	leader := replicaStatus(h.records, s)
 	for _, f := range leader.Followers {
 		if lags(f.ReplicaId, f.NodeId) {
-			sample.replicas[f.ReplicaId] = replicaLag{node: f.NodeId, durableEnd: f.DurableEnd, leaderEnd: leader.End, bytes: int64(f.RemainingBytes)}
+			sample.replicas[f.ReplicaId] = replicaLag{
+				node: f.NodeId, durableEnd: f.DurableEnd, leaderEnd: leader.End, bytes: int64(f.RemainingBytes),
+			}
 		}
 	}
 }

@@ -14,7 +14,9 @@ import (
 	"shardstream/stream"
 )
 
-// This file keeps the last copy of a record on the disk, and lets an operator read it (I29).
+// A replica that was replaced while its broker was down may have committed records that the shard has lost. So the
+// broker compares such a leftover with the leader's log before it deletes it. If the leftover has more, it stays on the
+// disk as a last copy, which an operator can read (I29).
 
 const (
 	// leftoversEvery is the least time between two questions to the leaders.
@@ -166,7 +168,8 @@ func (s Salvage) ReadCopy(_ context.Context, req *pb.ReadCopyRequest) (*pb.ReadC
 	response, room := &pb.ReadCopyResponse{}, copyReadBytes
 	for _, b := range batches {
 		response.Batches = append(response.Batches, b)
-		if room -= b.UncompressedLen(); room <= 0 { // the caller unpacks the whole answer at once
+		room -= b.UncompressedLen()
+		if room <= 0 { // the caller unpacks the whole answer at once
 			break
 		}
 	}

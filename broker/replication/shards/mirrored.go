@@ -10,7 +10,8 @@ import (
 )
 
 // In a mirrored shard, a sequence number does not contain the offset, and the log's index has the times of the copy.
-// This file finds offsets by the records' origins, and the reverse.
+// This file finds offsets by the records' origins, which are their sequence numbers and arrival times at the source,
+// and the reverse.
 
 func (h *Host) metadataOf(s *hosted) *pb.Shard {
 	id := s.Key().Shard
@@ -73,7 +74,8 @@ func searchOrigins(lo, hi, near stream.Offset, reached func(stream.Origin) bool,
 		}
 		step = max(2*min(step, hi), stream.Offset(b.Count()))
 		from, to := max(b.Base(), lo), min(b.End(), hi)
-		switch first := from + stream.Offset(sort.Search(int(to-from), func(i int) bool { return reached(b.Origin(from + stream.Offset(i))) })); first {
+		hasReached := func(i int) bool { return reached(b.Origin(from + stream.Offset(i))) }
+		switch first := from + stream.Offset(sort.Search(int(to-from), hasReached)); first {
 		case from:
 			found, hi = from, min(from, probe)
 			near = hi - min(step, (hi-lo+1)/2)
@@ -111,7 +113,8 @@ func (h *Host) numberBefore(ctx context.Context, s *hosted, o stream.Offset) (st
 		n.Behind = true
 	case b.Origin(b.Base()).Counter > 0: // the previous record has expired, or is lost
 		next := b.Origin(b.Base()).Sequence(n.Shard, n.Created)
-		n.Created, n.Counter, n.Behind = next.Created, next.Counter-1, true
+		n.Created, n.Counter = next.Created, next.Counter-1
+		n.Behind = true
 	}
 	return n.String(), err
 }

@@ -23,6 +23,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file is the sending side of replication, and replication.go the receiving side. Partners are the brokers that
+// share a shard with this node. Each has two lanes: a gRPC stream for new batches, and one for old batches (catch-up).
+
 const (
 	// pushFrame is the approximate size of a frame, in bytes of batches.
 	pushFrame = 1 << 20
@@ -106,8 +109,15 @@ func (p *peers) peer(node stream.NodeID) *peer {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if q = p.byNode[node]; q == nil {
-		q = &peer{node: node, pushes: [2]*ready{newReady(), newReady()}, marks: [2]*ready{newReady(), newReady()}, answers: newReady(), changed: make(chan struct{})}
+	q = p.byNode[node]
+	if q == nil {
+		q = &peer{
+			node:    node,
+			pushes:  [2]*ready{newReady(), newReady()},
+			marks:   [2]*ready{newReady(), newReady()},
+			answers: newReady(),
+			changed: make(chan struct{}),
+		}
 		p.byNode[node] = q
 	}
 	return q
@@ -322,7 +332,8 @@ func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.B
 			queue.prefetch(n)
 			r := queue.take()
 			used, more := r.Fill(q.node, lane, f, budget)
-			if budget -= used; more {
+			budget -= used
+			if more {
 				queue.add(r)
 			}
 		}
@@ -437,7 +448,8 @@ func (q *ready) take() *replica.Replica {
 	defer q.mu.Unlock()
 	r := q.items[0]
 	q.items[0] = nil
-	if q.items = q.items[1:]; len(q.items) == 0 {
+	q.items = q.items[1:]
+	if len(q.items) == 0 {
 		q.items = nil
 	}
 	delete(q.queued, r)

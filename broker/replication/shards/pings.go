@@ -7,6 +7,9 @@ import (
 	"shardstream/stream"
 )
 
+// A shard leader serves reads only while it can prove that it still leads. That proof is the read lease, which each
+// response of the Raft leader renews. Without those responses, pings to the followers take its place.
+
 const (
 	// distanceBeats is the most heartbeats between two pings of a partner. They tell a distant partner from a slow one.
 	distanceBeats = int(2 * time.Second / link.HeartbeatEvery)

@@ -12,6 +12,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file serves Data.Progress, from which consumer lag is computed. For each reader's position, it finds how far
+// the shard's end is ahead, and when the next record arrived.
+
 // When a Progress call has reached one of these limits, it estimates the arrival times that are not
 // in memory.
 const (
@@ -38,7 +41,10 @@ type progressCall struct {
 
 // Progress locates readers and subscriptions in shards that this node leads.
 func (s *Data) Progress(ctx context.Context, req *pb.ProgressRequest) (*pb.ProgressResponse, error) {
-	c := progressCall{host: s.Host, consumer: req.Consumer, lazyStart: req.LazyStart, began: time.Now(), registered: make(map[uint64]map[consumerID]bool)}
+	c := progressCall{
+		host: s.Host, consumer: req.Consumer, lazyStart: req.LazyStart,
+		began: time.Now(), registered: make(map[uint64]map[consumerID]bool),
+	}
 	response := &pb.ProgressResponse{NowMs: s.Host.clock.ArrivalMs()}
 	if len(req.Shards) > 0 && req.Shards[0].BytesSinceMs != 0 {
 		response.Shards = s.Host.bytesSince(ctx, req.Shards)

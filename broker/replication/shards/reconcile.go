@@ -15,6 +15,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file has the loop that makes this node's replicas match the metadata. It notes which shards have changed
+// (findChanges), lists what each of them needs (planShard), and carries that out for all together (execute).
+
 // retryDelay is the pause after a failed step. A change of the metadata ends the pause early.
 const retryDelay = 100 * time.Millisecond
 
@@ -321,7 +324,8 @@ func ViewOf(state *metadata.State, shard *pb.Shard, acknowledgeTwo bool) replica
 		MoveTargets: moveTargets(state, shard),
 	}
 	if metadata.Stranded(shard) {
-		v.Stranded, v.Open, v.MinInSync = true, false, len(shard.InSync)
+		v.Stranded, v.Open = true, false
+		v.MinInSync = len(shard.InSync)
 	}
 	for i, id := range shard.InSync {
 		v.InSync[i] = stream.ReplicaID(id)
@@ -409,7 +413,8 @@ func (h *Host) execute(ctx context.Context, p *plan) error {
 }
 
 func KeyOf(r *pb.ReplicaRef) stream.ReplicaKey {
-	return stream.ReplicaKey{Shard: stream.ShardID{Stream: stream.StreamID(r.StreamId), Number: r.Shard}, Replica: stream.ReplicaID(r.ReplicaId)}
+	shard := stream.ShardID{Stream: stream.StreamID(r.StreamId), Number: r.Shard}
+	return stream.ReplicaKey{Shard: shard, Replica: stream.ReplicaID(r.ReplicaId)}
 }
 
 // serve returns the hosted replica for key, and starts to host it if necessary.

@@ -172,7 +172,8 @@ func (i *inbound) append(ctx context.Context, batches []*pb.AppendBatch) error {
 func (i *inbound) appendInBackground(ctx context.Context, batches []*pb.AppendBatch) error {
 	records := i.service.Host.records
 	for len(batches) > 0 && ctx.Err() == nil {
-		n, bytes, slice := 1, len(batches[0].Batch), records.CatchUpSlice()
+		n, bytes := 1, len(batches[0].Batch)
+		slice := records.CatchUpSlice()
 		for ; n < len(batches) && bytes+len(batches[n].Batch) <= slice; n++ {
 			bytes += len(batches[n].Batch)
 		}

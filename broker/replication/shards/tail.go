@@ -11,6 +11,9 @@ import (
 	"shardstream/stream"
 )
 
+// A tail pushes a shard's new records to a gateway as events, so that the gateway need not poll. Enhanced fan-out
+// subscriptions use tails. A referral names a follower from which the gateway may fetch an event's batches (referral.go).
+
 // These constants limit events. Events are small, because a client that does not read keeps one or
 // two of them in memory, here and at its gateway.
 const (
@@ -217,7 +220,8 @@ func (t *tailReader) read(ctx context.Context, always bool, records int) (*pb.Ta
 	}
 	if !available {
 		records = 0
-		if always = always || t.atEnd(); !always {
+		always = always || t.atEnd()
+		if !always {
 			return nil, nil
 		}
 	}

@@ -14,6 +14,9 @@ import (
 	"shardstream/stream"
 )
 
+// A trim deletes a stream's records before their retention ends, at a user's request or for a size limit. The metadata
+// records it, and reads obey it at once. This file frees the disk space, and measures shards for size limits.
+
 // trimPause is the least time between two passes of applyTrims.
 const trimPause = 100 * time.Millisecond
 

@@ -14,6 +14,9 @@ import (
 	"shardstream/stream"
 )
 
+// A mark has a shard's first visible offset and its high watermark. The leader of a queue watches the marks of its
+// stream, to learn of new and expired records without reading them.
+
 // watermarkPace is the minimum time between two reports of new high watermarks.
 const watermarkPace = 5 * time.Millisecond
 
@@ -78,7 +81,8 @@ func (h *Host) WatchMarks(ctx context.Context, streamID uint64, send func(*pb.Ma
 				again = now + watermarkPace // the host learns of a leadership a moment after the metadata
 				continue
 			}
-			if led[s] = all[s]; led[s] == nil {
+			led[s] = all[s]
+			if led[s] == nil {
 				led[s] = &marked{watch: replica.Watch{C: moved}}
 			}
 			delete(all, s)
@@ -134,7 +138,8 @@ func (h *Host) markStart(s *hosted, epoch stream.Epoch, period time.Duration) (s
 		if err != nil {
 			return 0, err
 		}
-		known.offset, known.epoch, known.period = offset, epoch, period
+		known.offset = offset
+		known.epoch, known.period = epoch, period
 	}
 	return known.offset, nil
 }

@@ -12,6 +12,9 @@ import (
 	"shardstream/stream"
 )
 
+// A segment has a sparse index, with an entry for about every 64 KiB. An item is a plain batch or a compressed block. A
+// sealed segment, which takes no more batches, ends with its index. Until then, its first page has a part of it, the hint.
+
 // indexEntry holds an item's first offset, file position and arrival time.
 type indexEntry struct {
 	offset stream.Offset
@@ -179,7 +182,8 @@ func readHint(file vfs.File) (x index) {
 	_ = vfs.ReadBlocks(file, page, 0) // an unreadable page becomes zeros
 	d := decoder{b: page[hintPos:]}
 	magic, length, sum := d.u32(), d.count(1), d.u32()
-	if d.b = d.take(length); d.bad || magic != hintMagic || crc32.Checksum(d.b, castagnoli) != sum {
+	d.b = d.take(length)
+	if d.bad || magic != hintMagic || crc32.Checksum(d.b, castagnoli) != sum {
 		return nil
 	}
 	for e := (indexEntry{}); len(d.b) > 0; x = append(x, e) {

@@ -89,7 +89,8 @@ func (l *Log) sharedNumbers() []uint32 {
 func (l *Log) movable(numbers []uint32, needed map[uint32]int64) (below uint32) {
 	sh, room := &l.shared, l.roomToMove()
 	for _, n := range numbers {
-		if room -= needed[n]; room < 0 {
+		room -= needed[n]
+		if room < 0 {
 			sh.changed.Store(true) // the rest must wait for space
 			if needed[n] == 0 && n < sh.current.Load() {
 				below = max(below, numbers[0]) // the round's checkpoint deletes this file

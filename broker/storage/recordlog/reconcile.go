@@ -11,6 +11,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file is the step of recovery after the replay (replay.go). It compares what each replica should have with what the
+// journal and the segment files really have, and records the difference as corruption.
+
 // reconcile returns the replica's batches to restore from the journal, in offset
 // order. It records missing and unreadable batches as damage.
 func (s *state) reconcile(r *rebuilt) (live []pendingBatch) {

@@ -16,6 +16,8 @@ import (
 	"shardstream/stream"
 )
 
+// The scrub reads all segments in the background, and verifies their checksums.
+
 // scrubStep is the number of bytes that the scrub reads before it checks whether it must stop.
 const scrubStep = 1 << 20
 

@@ -7,6 +7,8 @@ import (
 	"shardstream/stream"
 )
 
+// This file estimates the bytes of a range of offsets, and the reverse, without reading the records.
+
 // assumedRecordSize is the least size that Span assumes for records that the log does not have.
 const assumedRecordSize = 1 << 10
 

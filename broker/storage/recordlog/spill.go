@@ -13,6 +13,10 @@ import (
 	"shardstream/stream"
 )
 
+// A spill writes the batches that only the journal and the memory have to their replica's last segment. It first moves
+// the replica's pieces of shared files there, because they have earlier offsets. A cut, which is a truncation, can come at
+// any time, so each step notes Replica.gen beforehand, and discards its result if gen has changed.
+
 // errFull aborts the flusher's current work on a full disk. The batches stay in
 // memory and in the journal.
 var errFull = errors.New("the disk is full")
@@ -73,7 +77,8 @@ func (l *Log) flushFiles(r *Replica) error {
 		return err
 	}
 	r.mu.Lock()
-	dirty, gen, last := r.dirty && !r.dropped, r.gen, r.lastOwnLocked()
+	dirty := r.dirty && !r.dropped
+	gen, last := r.gen, r.lastOwnLocked()
 	if !dirty {
 		r.mu.Unlock()
 		return nil
@@ -371,7 +376,8 @@ func (l *Log) syncSegment(r *Replica, f *segFile, gen uint32, sealed bool) error
 		return errTruncated
 	}
 	last.sealed = last.sealed || sealed
-	r.dirty, r.dirtyFile, r.synced = false, 0, *last
+	r.synced = *last
+	r.dirty, r.dirtyFile = false, 0
 	return nil
 }
 

@@ -242,7 +242,9 @@ func (l *Log) shareIfHeld(r *Replica, err error) error {
 	for until := r.DurableEnd(); ; {
 		r.files.Lock() // wait for the mover, or addPiece would refuse one copy after another
 		r.mu.Lock()
-		run, spilled, changed := r.unspilledDurableLocked(nil), r.spilled, r.dirty || r.beforeTruncation != nil
+		run := r.unspilledDurableLocked(nil)
+		spilled := r.spilled
+		changed := r.dirty || r.beforeTruncation != nil
 		r.mu.Unlock()
 		r.files.Unlock()
 		if changed || len(run.batches) == 0 || spilled >= until {

@@ -142,7 +142,7 @@ var queueMutants = []mutant{
 		{ledgerRulesFile, "limits.Node-others", "limits.Node-0*others"},
 	}},
 	{"no-call-bound", "the number of waiting calls is limited (Q8)", []mutants.Edit{
-		{ledgerFile, ", l.arrived.Len() >= l.cfg.Limits.Calls", ""},
+		{ledgerFile, "l.arrived.Len() >= l.cfg.Limits.Calls,", ""},
 	}},
 	{"no-entry-bound", "the size of an entry is limited (Q8)", []mutants.Edit{
 		{ledgerFile, "len(l.next.runs) >= l.cfg.Limits.EntryRuns", "false"},

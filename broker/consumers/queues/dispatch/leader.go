@@ -1,6 +1,13 @@
 // Package dispatch decides which records a queue delivers, and keeps those decisions in a replicated
 // log: the queue's ledger. DESIGN.md explains the rules and the invariants Q1 to Q12.
 //
+// These terms recur:
+//   - A run is a range of a shard's offsets whose records have the same status (state.go). Each entry of the
+//     ledger is a list of runs, which overwrite the earlier status of their offsets.
+//   - A grant is one delivery of records to a receive. The records are then hidden until their timeout.
+//   - A settlement acknowledges a delivered record, changes its timeout, restores it or gives it back.
+//   - A mark is a shard leader's report of its log's start and high watermark.
+//
 // A Leader has no goroutine, clock or network. Package queues drives it on a broker, and the
 // simulation drives it in tests.
 package dispatch
@@ -75,7 +82,8 @@ func (c *Call) moveTo(to *list.List) {
 	if c.in != nil {
 		c.in.Remove(c.place)
 	}
-	if c.in = to; to != nil {
+	c.in = to
+	if to != nil {
 		c.place = to.PushBack(c)
 	}
 }
@@ -131,7 +139,8 @@ func New(cfg Config) *Leader {
 // SetMetadata sets the queue's settings and the shards of its stream. A new generation ends the Leader.
 func (l *Leader) SetMetadata(queue *pb.Queue, shards []*pb.Shard) {
 	old := l.cfg.Queue
-	l.cfg.Queue, l.cfg.Shards, l.changed = queue, shards, true
+	l.cfg.Queue, l.cfg.Shards = queue, shards
+	l.changed = true
 	switch {
 	case queue.Generation != old.Generation:
 		l.Close(errReplaced)
@@ -176,7 +185,8 @@ func (l *Leader) Submit(c *Call) {
 	switch {
 	case l.err != nil:
 		c.Done(l.err)
-	case c.Receive != nil && l.waiting[open].Len()+l.waiting[dead].Len() >= l.cfg.Limits.Calls, l.arrived.Len() >= l.cfg.Limits.Calls:
+	case l.arrived.Len() >= l.cfg.Limits.Calls,
+		c.Receive != nil && l.waiting[open].Len()+l.waiting[dead].Len() >= l.cfg.Limits.Calls:
 		c.Done(stream.Errorf(stream.Throttled, "ledger.Submit", "too many calls wait for queue %s", l.cfg.Queue.Name))
 	default:
 		c.moveTo(&l.arrived)
@@ -352,7 +362,9 @@ func (l *Leader) append() error {
 	if err := l.log.Append(encoded, e.answer); err != nil {
 		return err
 	}
-	l.next, l.written, l.length = &entry{}, l.now, l.length+1+len(e.runs)
+	l.next = &entry{}
+	l.written = l.now
+	l.length += 1 + len(e.runs)
 	return nil
 }
 
@@ -402,7 +414,8 @@ func (l *Leader) compact() bool {
 		}
 		r := h.at(c.offset)
 		l.next.runs = append(l.next.runs, encodeRun(h, *r))
-		if c.offset = r.to; r.to == endless {
+		c.offset = r.to
+		if r.to == endless {
 			c.shard, c.offset = c.shard+1, 0
 		}
 	}

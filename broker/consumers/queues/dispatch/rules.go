@@ -8,6 +8,10 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file has the rules of a queue: which records a receive gets, and what a settlement does to a record. They work
+// on runs, which are ranges of offsets with the same status (state.go). A grant is one delivery to a receive, and a
+// mark is a shard leader's report of which offsets it has.
+
 // MaxHidden is how long a record can stay hidden after its receive (Q6).
 const MaxHidden = 12 * time.Hour
 
@@ -34,7 +38,9 @@ func (l *Leader) followShards() {
 			l.write(h, run{from, endless, status{phase: fresh}})
 			recovered = true
 		}
-		if start, oldest := h.mark.GetLogStart(), h.at(0); h.served() && start > 0 && (oldest.phase != finished || oldest.to < start) {
+		start, oldest := h.mark.GetLogStart(), h.at(0)
+		hasUnfinishedBeforeStart := start > 0 && (oldest.phase != finished || oldest.to < start)
+		if h.served() && hasUnfinishedBeforeStart {
 			l.countTrimmed(h, start)
 			l.write(h, run{0, start, status{phase: finished}})
 		}
@@ -96,7 +102,8 @@ func (l *Leader) fill(c *Call, p phase) {
 				l.write(h, r)
 				continue
 			}
-			if r.count++; p == fresh {
+			r.count++
+			if p == fresh {
 				r.first = l.unixMs
 			}
 			if p == open && r.count > 1 && l.failingMs == 0 {
@@ -156,7 +163,9 @@ func (l *Leader) roomForFresh() uint64 {
 // deliver grants as many leading records of a run as the call takes.
 func (l *Leader) deliver(c *Call, h *shard, r run) {
 	r.to = min(r.to, r.from+c.room())
-	r.phase, r.grant, r.granted, r.until = phaseOf(c.Receive.Dead), l.grant, l.now, l.after(c.Receive.VisibilityMs)
+	r.phase = phaseOf(c.Receive.Dead)
+	r.grant, r.granted = l.grant, l.now
+	r.until = l.after(c.Receive.VisibilityMs)
 	encoded := l.write(h, r)
 	encoded.Attempt = c.Receive.Attempt
 	l.attempts.add(encoded)

@@ -22,7 +22,10 @@ func sameStarts(a, b *pb.Queue) bool {
 // resetState returns to the queue's starts. It keeps only the marks.
 func (l *Leader) resetState() {
 	old := l.shards
-	l.state, l.attempts, l.losses, l.replayed = newState(l.cfg.Queue.Starts), attempts{}, nil, false
+	l.state = newState(l.cfg.Queue.Starts)
+	l.attempts = attempts{}
+	l.losses = nil
+	l.replayed = false
 	for _, h := range old {
 		if h.mark != nil {
 			l.shard(h.number).mark = h.mark

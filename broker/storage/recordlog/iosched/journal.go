@@ -6,6 +6,9 @@ import (
 	"shardstream/internal/wait"
 )
 
+// The journal's writes are never queued, but it reports them here. On a saturated volume, each of its bytes gives the other
+// classes credit, and it waits briefly until they have spent that.
+
 const (
 	// creditSlack is the credit, in bytes, that a class may have without holding back the journal. It keeps both busy.
 	creditSlack = 256 << 10

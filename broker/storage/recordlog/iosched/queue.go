@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// This file orders the requests within a class. Their owners, which are streams, get equal bytes however many readers each
+// has. The owner that has got the least goes first. Its arrears are the bytes by which it is behind.
+
 const (
 	overtakeAfter = time.Second
 	// An owner without requests keeps its place for at least forgetAfter, because a consumer pauses between its calls.

@@ -2,6 +2,9 @@ package iosched
 
 import "time"
 
+// The window is how many bytes of background I/O may be in flight at the volume. It shrinks when a journal write takes much
+// longer than the baseline, which is the time of the writes that met no background I/O, and grows otherwise.
+
 const (
 	// The window's bounds are in bytes. The smallest window takes 0.5 ms of a volume with 125 MB/s.
 	minWindow     = 64 << 10

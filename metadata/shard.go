@@ -101,7 +101,6 @@ func IsUnderReplicated(s *pb.Shard, live map[string]bool) bool {
 	return LiveInSync(s, live) < int(s.ReplicationFactor)
 }
 
-// ShardID returns the id of a shard.
 func ShardID(s *pb.Shard) stream.ShardID {
 	return stream.ShardID{Stream: stream.StreamID(s.StreamId), Number: s.Number}
 }

@@ -116,7 +116,7 @@ var (
 	errBusy    = errors.New("too many other reads wait for the bucket")
 )
 
-// get returns a loaded entry.
+// get returns an entry from the cache, or starts its load. It waits for a load only until readerWait after the load's start.
 func (c *cache) get(ctx context.Context, l load) (*entry, error) {
 	e := c.find(l.key)
 	if e == nil {

@@ -79,8 +79,8 @@ type journal struct {
 	// After Open, only the writer changes these fields.
 	uuid [16]byte // identifies the journal, so that frames of another one are never replayed
 	file vfs.File // the active file, which is the last of files
-	seq  uint64   // its number
-	size int64    // its size
+	seq  uint64   // the active file's number
+	size int64    // its allocated bytes
 	// pos is where the next frame begins in file. It is a page boundary, so no write touches a sector with durable data.
 	pos    int64
 	frame  uint64      // number of the last frame; a durable frame's number is never reused

@@ -168,7 +168,6 @@ func (l *Log) share(replicas []*Replica) error {
 	return nil
 }
 
-// appendPiece appends a run's batches to buf.
 func (l *Log) appendPiece(buf []byte, r *Replica, run spillRun, spilled stream.Offset) ([]byte, newPiece) {
 	first, last := run.batches[0], run.batches[len(run.batches)-1]
 	e := l.encode(buf, run.batches, 0, l.mayCompress(r))

@@ -35,7 +35,8 @@ func (d *draft) recoverShard(c *pb.RecoverShard) *pb.CommandResult {
 	// Archived records are not lost. If the chosen replica ends before them, its broker restarts it after them.
 	lostFrom := max(c.GetLostFrom(), ArchivedEnd(sh))
 	recovery := &pb.Recovery{
-		AtMs: d.now, By: c.GetBy(), ReplicaId: c.GetReplicaId(), Start: lostFrom, End: max(lostFrom, c.GetLostTo()), Reason: c.GetReason(), BehindEnd: true,
+		AtMs: d.now, By: c.GetBy(), Reason: c.GetReason(), ReplicaId: c.GetReplicaId(),
+		Start: lostFrom, End: max(lostFrom, c.GetLostTo()), BehindEnd: true,
 	}
 	chosen := &pb.Replica{Id: c.GetReplicaId(), NodeId: c.GetNodeId(), State: pb.ReplicaState_REPLICA_STATE_CREATED}
 	replicas := []*pb.Replica{chosen}
@@ -81,7 +82,8 @@ func (d *draft) recoverShard(c *pb.RecoverShard) *pb.CommandResult {
 // reshard replaces the shard, or when the hole expires and the followers catch
 // up.
 func Stranded(sh *pb.Shard) bool {
-	return len(sh.GetInSync()) < int(sh.GetMinInSync()) && slices.ContainsFunc(sh.GetRecoveries(), func(r *pb.Recovery) bool { return leavesHole(sh, r) })
+	isHole := func(r *pb.Recovery) bool { return leavesHole(sh, r) }
+	return len(sh.GetInSync()) < int(sh.GetMinInSync()) && slices.ContainsFunc(sh.GetRecoveries(), isHole)
 }
 
 // HasHole reports whether the leader's log has a hole that has not expired yet.
@@ -131,7 +133,8 @@ func (d *draft) checkRecovery(sh *pb.Shard, c *pb.RecoverShard) *pb.CommandResul
 		return refuse(stream.WrongState, "broker %q is %s", c.GetNodeId(), b.GetState())
 	case c.GetReplicaId() == 0 || c.GetReplicaId() >= d.cluster.GetNextReplicaId():
 		return refuse(stream.Invalid, "replica %d never existed", c.GetReplicaId()) // I8
-	case listed != nil && (listed.GetNodeId() != c.GetNodeId() || listed.GetState() == pb.ReplicaState_REPLICA_STATE_LOST && !d.AllHave(FeatureSwapCorrupt)):
+	case listed != nil && listed.GetNodeId() != c.GetNodeId(),
+		listed != nil && listed.GetState() == pb.ReplicaState_REPLICA_STATE_LOST && !d.AllHave(FeatureSwapCorrupt):
 		return refuse(stream.Invalid, "replica %d is not on the disk of broker %q", c.GetReplicaId(), c.GetNodeId()) // I8
 	case c.GetLostFrom() > c.GetLostTo():
 		return refuse(stream.Invalid, "lost range [%d,%d) ends before it starts", c.GetLostFrom(), c.GetLostTo())

@@ -8,6 +8,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file adapts event source mappings, which invoke a function with a stream's records, to the
+// interfaces in delivery.go, where the methods are documented.
+
 // KindMapping is the kind of an event source mapping.
 const KindMapping = "mapping"
 
@@ -31,7 +34,10 @@ func (m storedMapping) label() string    { return m.GetId() }
 func (m storedMapping) isDeleting() bool { return IsDeletingMapping(m.Mapping) }
 
 func (m storedMapping) describe() Delivery {
-	return Delivery{Name: mappingName(m.GetSettings()), Tags: m.GetTags(), FanOut: m.GetSettings().GetConsumer(), Paused: !m.GetEnabled()}
+	return Delivery{
+		Name: mappingName(m.GetSettings()), Tags: m.GetTags(),
+		FanOut: m.GetSettings().GetConsumer(), Paused: !m.GetEnabled(),
+	}
 }
 
 // mappingName returns FUNCTION[:QUALIFIER][ through CONSUMER]. It omits the consumer's creation time, which differs between sites.
@@ -65,7 +71,7 @@ func (m storedMapping) restoredAs(id, _ string) {
 // keepStandbyState returns the next version of a mapping with the fields that only its mirror changes. The caller may have
 // read the mapping before its starts moved. old is nil for a new mapping.
 func keepStandbyState(old, next *pb.Mapping) *pb.Mapping {
-	if old == nil || !BeganAsStandby(old) && !BeganAsStandby(next) {
+	if old == nil || (!BeganAsStandby(old) && !BeganAsStandby(next)) {
 		return next
 	}
 	next = proto.CloneOf(next)
@@ -78,7 +84,7 @@ func keepStandbyState(old, next *pb.Mapping) *pb.Mapping {
 func MappingStartsAtOldest(m *pb.Mapping, c *pb.MappingCheckpoint, sh *pb.Shard) bool {
 	notBegun := c.GetCursor() == nil && m.GetActivatedMs() != 0 && sh.GetMirrored()
 	located := m.GetFollowed() && IsListed(sh) // a standby stops following in a shard that has expired
-	return m.GetStandby() || notBegun && !located && TrimmedOffset(sh) <= MappingPosition(m, nil, sh)
+	return m.GetStandby() || (notBegun && !located && TrimmedOffset(sh) <= MappingPosition(m, nil, sh))
 }
 
 type mappingStore struct{ defaultRules }

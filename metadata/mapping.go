@@ -10,6 +10,9 @@ import (
 	"shardstream/stream"
 )
 
+// An event source mapping invokes a function with a stream's records. The metadata has only its settings, which PutMapping
+// replaces by compare-and-set. Its state follows from the time, so only a deletion needs a second command.
+
 // MappingByID returns a stream's event source mapping, or nil.
 func MappingByID(s *pb.Stream, id string) *pb.Mapping {
 	if i := mappingIndex(s, id); i >= 0 {
@@ -77,7 +80,7 @@ func (d *draft) putMapping(c *pb.PutMapping) *pb.CommandResult {
 	switch {
 	case m.GetId() == "" || m.GetSettings() == nil:
 		return refuse(stream.Invalid, "a mapping needs an id and settings")
-	case s == nil || IsLedger(s) || old == nil && m.GetVersion() != 1:
+	case s == nil, IsLedger(s), old == nil && m.GetVersion() != 1:
 		return refuse(stream.NotFound, "stream %d has no mapping %s", c.GetStreamId(), m.GetId())
 	case old == nil && comesOrGoes(s):
 		return wrongState(s)

@@ -8,6 +8,7 @@ import (
 	"shardstream/stream"
 )
 
+// HashRange returns the hash keys of a shard.
 func HashRange(s *pb.Shard) stream.HashRange {
 	r := s.GetRange()
 	return stream.HashRange{
@@ -16,6 +17,7 @@ func HashRange(s *pb.Shard) stream.HashRange {
 	}
 }
 
+// NewHashRange returns the stored form of a range of hash keys.
 func NewHashRange(r stream.HashRange) *pb.HashRange {
 	return &pb.HashRange{StartHi: r.Start.Hi, StartLo: r.Start.Lo, EndHi: r.End.Hi, EndLo: r.End.Lo}
 }
@@ -99,7 +101,6 @@ func IsUnderReplicated(s *pb.Shard, live map[string]bool) bool {
 	return LiveInSync(s, live) < int(s.ReplicationFactor)
 }
 
-// ShardID returns the id of a shard.
 func ShardID(s *pb.Shard) stream.ShardID {
 	return stream.ShardID{Stream: stream.StreamID(s.StreamId), Number: s.Number}
 }

@@ -2,6 +2,8 @@
 // brokers vote in the metadata's raft. Its functions are pure: the result depends only on the
 // arguments, and not on the order of the shards, brokers or members.
 //
+// Each shard lives on a group of three brokers (groups.go). A copy is a new replica that is still catching up.
+//
 // The controller carries the decisions out. A broker never gets two replicas of the
 // same shard.
 package placement
@@ -146,7 +148,7 @@ func (f *footprint) allows(group int, members []int) bool {
 			left--
 		}
 	}
-	return f.groups[group] || f.groupsLeft > 0 && left >= 0
+	return f.groups[group] || (f.groupsLeft > 0 && left >= 0)
 }
 
 func (f *footprint) add(group int, members []int) {

@@ -34,7 +34,12 @@ func Verify(dir, node string) (c Contents, err error) {
 		if err != nil {
 			return errNewer
 		}
-		c = Contents{state.Broker(node).GetIncarnation(), votingServers(meta.Configuration), meta.Term, meta.Index, state.Cluster().GetNowMs(), state.Broker(node).GetGrpcAddress()}
+		self := state.Broker(node)
+		c = Contents{
+			Incarnation: self.GetIncarnation(), GRPCAddress: self.GetGrpcAddress(),
+			Voters: votingServers(meta.Configuration), LastTerm: meta.Term, LastIndex: meta.Index,
+			TimeMs: state.Cluster().GetNowMs(),
+		}
 		return nil
 	}, func(entry *raft.Log) error {
 		c.LastTerm, c.LastIndex = entry.Term, entry.Index
@@ -140,7 +145,7 @@ func HasState(dir string) (bool, error) {
 
 func hasState(dir string) (held bool, err error) {
 	snaps, err := os.ReadDir(filepath.Join(dir, "snapshots"))
-	if err != nil && !errors.Is(err, os.ErrNotExist) || len(snaps) > 0 {
+	if (err != nil && !errors.Is(err, os.ErrNotExist)) || len(snaps) > 0 {
 		return true, err
 	}
 	_, boltErr := os.Stat(filepath.Join(dir, boltFile))
@@ -163,6 +168,6 @@ func hasState(dir string) (held bool, err error) {
 	if err != nil || last > 0 {
 		return true, err
 	}
-	term, err := logs.GetUint64([]byte(stableKeys[0]))
+	term, err := logs.GetUint64([]byte(stableKeys[currentTerm]))
 	return term > 0, err
 }

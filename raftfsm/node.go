@@ -362,7 +362,7 @@ func bootstrap(conf *raft.Config, logs *store, snaps *snapStore, trans raft.Tran
 	if last > 0 || len(list) > 0 {
 		return nil
 	}
-	term, err := logs.GetUint64([]byte(stableKeys[0]))
+	term, err := logs.GetUint64([]byte(stableKeys[currentTerm]))
 	if err != nil {
 		return err
 	}
@@ -370,7 +370,7 @@ func bootstrap(conf *raft.Config, logs *store, snaps *snapStore, trans raft.Tran
 		return corrupt(logs.path, "it has no entry, but is in term %d", term)
 	}
 	if term == 1 {
-		if err := logs.SetUint64([]byte(stableKeys[0]), 0); err != nil {
+		if err := logs.SetUint64([]byte(stableKeys[currentTerm]), 0); err != nil {
 			return err
 		}
 	}
@@ -404,7 +404,7 @@ func (n *Node) LeaderChanged() <-chan struct{} {
 func (n *Node) WaitLeader(ctx context.Context) error {
 	for {
 		r, changed := n.role.load()
-		if r.leading && r.ready || !r.leading && r.known {
+		if (r.leading && r.ready) || (!r.leading && r.known) {
 			return nil
 		}
 		select {
@@ -482,7 +482,9 @@ func (n *Node) becomeReady(generation uint64) {
 		return // the node has lost the leadership or is closing
 	}
 	n.role.update(func(r role) role {
-		r.ready = r.ready || r.leading && r.generation == generation
+		if r.leading && r.generation == generation {
+			r.ready = true
+		}
 		return r
 	})
 	n.nudge() // the barrier may have committed commands of earlier terms

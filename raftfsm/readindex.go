@@ -77,7 +77,8 @@ func (n *Node) verifiedIndex() (uint64, error) {
 		// term.
 		return 0, stream.Errorf(stream.Unavailable, op, notReady)
 	}
-	term, committed, asked := n.raft.CurrentTerm(), n.raft.CommitIndex(), uint64(0)
+	term, committed := n.raft.CurrentTerm(), n.raft.CommitIndex()
+	asked := uint64(0)
 	if n.trans != nil {
 		asked = n.trans.begun.Load()
 	}
@@ -142,7 +143,7 @@ func (n *Node) askFollowers(isFollowed func() bool) error {
 func (n *Node) followedSince(term, number uint64) bool {
 	voters, follow := votingServers(n.configuration()), 0
 	for _, id := range voters {
-		if id == n.ID() || n.trans != nil && n.trans.follows(raft.ServerID(id), term, number) {
+		if id == n.ID() || (n.trans != nil && n.trans.follows(raft.ServerID(id), term, number)) {
 			follow++
 		}
 	}

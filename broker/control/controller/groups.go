@@ -11,25 +11,32 @@ import (
 	"shardstream/stream"
 )
 
-// chooseGroups sets p.groups for the brokers that stay in the cluster, and stores them if they have
-// changed. Up to three brokers are one group, which needs no record.
+// chooseGroups sets p.groups, the sets of brokers that hold the replicas of the same shards. It considers
+// the brokers that stay in the cluster, and stores the groups if they have changed. Up to three brokers
+// are one group, which needs no record.
 func (p *planner) chooseGroups() {
 	p.chooseWeights()
 	var brokers []placement.Broker
 	for _, b := range p.state.Brokers() {
 		if p.brokerStays(b.NodeId) {
-			brokers = append(brokers, placement.Broker{Node: stream.NodeID(b.NodeId), Zone: b.Zone, Weight: placement.WeightOf(p.weights, b.NodeId)})
+			weight := placement.WeightOf(p.weights, b.NodeId)
+			brokers = append(brokers, placement.Broker{Node: stream.NodeID(b.NodeId), Zone: b.Zone, Weight: weight})
 		}
 	}
 	stored := metadata.Groups(p.state.Cluster())
-	stores := len(brokers) > placement.GroupSize || len(stored) > 0 && len(brokers) > 0
+	stores := len(brokers) > placement.GroupSize || (len(stored) > 0 && len(brokers) > 0)
 	previous := stored
 	if stores && len(stored) == 0 {
 		previous = p.groupsInUse()
 	}
 	p.groups = placement.Groups(previous, brokers)
+	if !stores {
+		return
+	}
 	reweighed := !maps.Equal(p.weights, p.state.Cluster().GetGrouping().GetWeights())
-	if stores && (reweighed || !slices.EqualFunc(p.groups, stored, slices.Equal) || p.halted() && p.rebalancing()) {
+	regrouped := !slices.EqualFunc(p.groups, stored, slices.Equal)
+	resumes := p.halted() && p.rebalancing()
+	if reweighed || regrouped || resumes {
 		p.storeGroups("")
 	}
 }
@@ -58,7 +65,8 @@ func (p *planner) groupsInUse() []placement.Group {
 		}
 	}
 	var all []placement.Group
-	for _, key := range slices.SortedFunc(maps.Keys(groups), func(x, y string) int { return cmp.Or(cmp.Compare(shards[y], shards[x]), cmp.Compare(x, y)) }) {
+	mostShardsFirst := func(x, y string) int { return cmp.Or(cmp.Compare(shards[y], shards[x]), cmp.Compare(x, y)) }
+	for _, key := range slices.SortedFunc(maps.Keys(groups), mostShardsFirst) {
 		all = append(all, groups[key])
 	}
 	return all

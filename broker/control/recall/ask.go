@@ -14,6 +14,9 @@ import (
 	"shardstream/stream"
 )
 
+// Before a node joins raft, it asks its peers what they remember of its disk. If one remembers a later start or a longer
+// journal, the disk is an old copy, as from a snapshot, and the node must continue as a new disk.
+
 const (
 	callTimeout = time.Second
 	askPause    = 250 * time.Millisecond
@@ -58,7 +61,10 @@ func rolledBack(answer *pb.RecallResponse, disk Disk) bool {
 	if answer.DiskId != disk.Identity.DiskID {
 		return answer.DiskId != "" && answer.Incarnation > disk.newest()
 	}
-	return answer.Incarnation > disk.newest() || answer.Incarnation == disk.newest() && answer.JournalFrame > disk.Frame
+	if answer.Incarnation != disk.newest() {
+		return answer.Incarnation > disk.newest()
+	}
+	return answer.JournalFrame > disk.Frame
 }
 
 // Ask asks a member what it remembers of this node's disk. It returns nil if the member

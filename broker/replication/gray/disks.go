@@ -9,6 +9,10 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file finds a broker whose disk is far slower than those of its peers. Each broker reports the median latency
+// of its journal's syncs, and the Judge compares those once a second, which is a round. A busy broker would look slow
+// beside idle ones, so it is compared only with brokers that write at least half as much.
+
 const (
 	// minSlowSync is the least latency of a slow disk. A spinning disk needs about 10 ms.
 	minSlowSync = 50 * time.Millisecond
@@ -57,7 +61,7 @@ func syncTimeOf(disk *pb.DiskLatency) time.Duration {
 func (j *Judge) reviewDiskLocked(node string) *pb.SlowBroker {
 	b, faster := j.brokers[node], j.fasterDisksLocked(node)
 	isNew := b.verdict == nil // one peer can confirm a verdict, which therefore survives the failure of another
-	if len(faster) == 0 || isNew && len(faster) < namedPeers {
+	if len(faster) == 0 || (isNew && len(faster) < namedPeers) {
 		b.slowDiskRounds = 0
 		return nil
 	}

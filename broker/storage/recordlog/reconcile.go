@@ -11,6 +11,9 @@ import (
 	"shardstream/stream"
 )
 
+// This file is the step of recovery after the replay (replay.go). It compares what each replica should have with what the
+// journal and the segment files really have, and records the difference as corruption.
+
 // reconcile returns the replica's batches to restore from the journal, in offset
 // order. It records missing and unreadable batches as damage.
 func (s *state) reconcile(r *rebuilt) (live []pendingBatch) {
@@ -51,7 +54,8 @@ func (s *state) reconcile(r *rebuilt) (live []pendingBatch) {
 			missing(e.base, where)
 		}
 		// A batch may begin before end only if the log start lies inside the batch.
-		if p.lost || e.base < end && end > m.start {
+		overlaps := e.base < end && end > m.start
+		if p.lost || overlaps {
 			where.Reason = "a batch in the journal fails its checksum"
 			missing(e.end, where)
 			continue

@@ -90,7 +90,8 @@ func (l *Log) takeShared(s *state) error {
 		now := l.cfg.Now().UnixMilli()
 		sh.files[n] = &sharedFile{size: size, created: min(now, cmp.Or(needed[n], now))}
 		// What was written after the manifest may be the only copy of records that the journal has lost.
-		if corrupt[sharedPath(l.cfg.Dir, n)] || n >= newestNeeded && s.report.CorruptFrames > 0 {
+		mayBeOnlyCopy := n >= newestNeeded && s.report.CorruptFrames > 0
+		if corrupt[sharedPath(l.cfg.Dir, n)] || mayBeOnlyCopy {
 			sh.corrupt.Store(n, nil)
 		}
 		sh.bytes.Add(size)
@@ -155,7 +156,8 @@ func (l *Log) share(replicas []*Replica) error {
 			buf, piece = l.appendPiece(buf, r, run, spilled)
 			pieces = append(pieces, piece)
 		}
-		if len(buf) >= spillChunk || len(buf) > 0 && i == len(replicas)-1 {
+		isLast := i == len(replicas)-1
+		if len(buf) >= spillChunk || (isLast && len(buf) > 0) {
 			if err := l.writePieces(buf, pieces); err != nil {
 				return l.mustNotFail(err)
 			}
@@ -166,7 +168,6 @@ func (l *Log) share(replicas []*Replica) error {
 	return nil
 }
 
-// appendPiece appends a run's batches to buf.
 func (l *Log) appendPiece(buf []byte, r *Replica, run spillRun, spilled stream.Offset) ([]byte, newPiece) {
 	first, last := run.batches[0], run.batches[len(run.batches)-1]
 	e := l.encode(buf, run.batches, 0, l.mayCompress(r))
@@ -205,7 +206,9 @@ func (l *Log) writePieces(buf []byte, pieces []newPiece) error {
 	l.shared.bytes.Add(int64(len(padded)))
 	l.counters.spills.Add(1)
 	for _, p := range pieces {
-		p.shared, p.pos, p.bytes = number, p.pos+uint32(at), p.bytes+at
+		p.shared = number
+		p.pos += uint32(at)
+		p.bytes += at
 		if p.r.addPiece(p) {
 			l.addCached(p.r, p.end)
 		}

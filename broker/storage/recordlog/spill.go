@@ -13,6 +13,10 @@ import (
 	"shardstream/stream"
 )
 
+// A spill writes the batches that only the journal and the memory have to their replica's last segment. It first moves
+// the replica's pieces of shared files there, because they have earlier offsets. A cut, which is a truncation, can come at
+// any time, so each step notes Replica.gen beforehand, and discards its result if gen has changed.
+
 // errFull aborts the flusher's current work on a full disk. The batches stay in
 // memory and in the journal.
 var errFull = errors.New("the disk is full")
@@ -73,7 +77,8 @@ func (l *Log) flushFiles(r *Replica) error {
 		return err
 	}
 	r.mu.Lock()
-	dirty, gen, last := r.dirty && !r.dropped, r.gen, r.lastOwnLocked()
+	dirty := r.dirty && !r.dropped
+	gen, last := r.gen, r.lastOwnLocked()
 	if !dirty {
 		r.mu.Unlock()
 		return nil
@@ -125,7 +130,8 @@ func (r *Replica) unspilledDurableLocked(list []stream.Batch) (run spillRun) {
 	for i := r.recentAt(r.spilled); i < len(r.recent); i++ {
 		t := r.recent[i]
 		n := len(run.batches)
-		if t.end > r.durable || n > 0 && run.size+int64(len(t.batch)) > spillChunk {
+		overflows := n > 0 && run.size+int64(len(t.batch)) > spillChunk
+		if t.end > r.durable || overflows {
 			break
 		}
 		if n > 0 && t.base != run.batches[n-1].End() {
@@ -370,7 +376,8 @@ func (l *Log) syncSegment(r *Replica, f *segFile, gen uint32, sealed bool) error
 		return errTruncated
 	}
 	last.sealed = last.sealed || sealed
-	r.dirty, r.dirtyFile, r.synced = false, 0, *last
+	r.synced = *last
+	r.dirty, r.dirtyFile = false, 0
 	return nil
 }
 

@@ -68,17 +68,13 @@ func SoftDeletedUntil(c *pb.ClusterInfo, s *pb.Stream, nowMs int64) int64 {
 // Only streams that lived for less than their keep time count, and only they are refused. The others all existed at the
 // same moment, so the quotas have limited them. Replaced streams never count, because only an operator can replace a stream.
 func (s *State) CheckRoomToKeep(c *pb.DeleteStream, nowMs int64) *pb.CommandResult {
-	isShortLived := func(st *pb.Stream, deletedMs, keepMs int64) bool {
-		return keepMs > 0 && Uptime(s.cluster, st.GetCreatedMs(), deletedMs).Milliseconds() < keepMs
-	}
 	target := s.streamToDelete(c)
-	if target == nil || IsDeleted(target) || !canBeKept(target) || !isShortLived(target, nowMs, c.GetKeepMs()) {
+	if target == nil || IsDeleted(target) || !canBeKept(target) || !isShortLived(s.cluster, target, nowMs, c.GetKeepMs()) {
 		return nil
 	}
 	shards, bytes := 0, 0
 	for e := range s.table.all {
-		deletion := e.stream.GetDeletion()
-		if IsSoftDeleted(e.stream) && !MayBeReplaced(e.stream) && isShortLived(e.stream, deletion.GetAtMs(), deletion.GetKeepMs()) {
+		if CountsTowardsKeptLimits(s.cluster, e.stream) {
 			shards += len(e.shards)
 			bytes += streamSize(e.stream)
 		}
@@ -87,6 +83,16 @@ func (s *State) CheckRoomToKeep(c *pb.DeleteStream, nowMs int64) *pb.CommandResu
 		return nil
 	}
 	return refuse(stream.LimitExceeded, "short-lived deleted streams have %d shards and %d bytes of metadata", shards, bytes)
+}
+
+// CountsTowardsKeptLimits reports whether s is one of the short-lived kept streams that CheckRoomToKeep counts.
+func CountsTowardsKeptLimits(c *pb.ClusterInfo, s *pb.Stream) bool {
+	deletion := s.GetDeletion()
+	return IsSoftDeleted(s) && !MayBeReplaced(s) && isShortLived(c, s, deletion.GetAtMs(), deletion.GetKeepMs())
+}
+
+func isShortLived(c *pb.ClusterInfo, s *pb.Stream, deletedMs, keepMs int64) bool {
+	return keepMs > 0 && Uptime(c, s.GetCreatedMs(), deletedMs).Milliseconds() < keepMs
 }
 
 func (s *State) streamToDelete(c *pb.DeleteStream) *pb.Stream {

@@ -33,6 +33,17 @@ func (x *examiner) gatewayFiles() {
 	}
 }
 
+// GatewaysLack reports whether the gateways are known to run without the file of a flag, such as "credentials".
+func (v *View) GatewaysLack(flag string) bool {
+	reports := v.gatewayReports()
+	for _, r := range reports {
+		if f := fileOf(r, flag); f != nil && !f.Absent {
+			return false
+		}
+	}
+	return len(reports) > 0
+}
+
 func (v *View) gatewaysWithFaulty(flag string) (names []string) {
 	for _, r := range v.gatewayReports() {
 		if fileOf(r, flag).GetFaulty() {

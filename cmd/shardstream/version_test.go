@@ -84,3 +84,28 @@ func TestVersionChecksARunningServer(t *testing.T) {
 		t.Errorf("status %d, stderr %q", status, stderr)
 	}
 }
+
+func TestVersionNamesSettingsWithAnUpgradeStep(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const (
+		key         = "keys:\n  - access-key: A\n    secret-key: a-secret-that-is-long-enough\n"
+		restriction = "    streams: [orders]\n"
+		endLine     = "end the credentials file"
+		compression = "stream compression NAME off"
+	)
+	for _, c := range []struct{ keys, setting, want string }{
+		{key, "", ""},
+		{key + restriction, "", endLine},
+		{key + restriction + "...\n", "", ""},
+		{key, "default-compression: 'off'", compression},
+	} {
+		writeFile(t, "keys.yaml", c.keys)
+		writeFile(t, "config.yaml", "dev: {listen: '127.0.0.1:0', grpc-listen: '127.0.0.1:0', auth: sigv4, credentials: keys.yaml, "+c.setting+"}")
+		status, _, stderr := runCLI(t, "", "version", "--config", "config.yaml")
+		for _, warning := range []string{endLine, compression} {
+			if status != exitOK || strings.Contains(stderr, warning) != (warning == c.want) {
+				t.Errorf("%q %s: status %d, stderr %q; want only %q", c.keys, c.setting, status, stderr, c.want)
+			}
+		}
+	}
+}

@@ -119,7 +119,7 @@ keys:
 	as("ADMIN")
 	admin := proctest.Addresses(t, 1)[0]
 	j := &jobs{t: t, node: startIn(t, t.TempDir(), "--stream", "s:1", "--transition-delay", "0s", "--auth", "sigv4", "--credentials", filepath.Join(dir, "keys"),
-		"--schemas", dir, "--iceberg-catalog", server.URL, "--delivery-endpoint", server.URL, "--http-listen", admin)}
+		"--schemas", dir, "--iceberg-catalog", server.URL, "--delivery-endpoint", server.URL, "--http-listen", admin, "--hold-upgrade")}
 	run := func(stdin, command string) string {
 		t.Helper()
 		stdout, stderr, status := proctest.Command(program, strings.NewReader(stdin), append(strings.Fields(command), "--endpoint", j.endpoint)...)
@@ -136,6 +136,11 @@ keys:
 	j.expect(1, "unknown fields campaign", "channel status rows --wait")
 	j.expectFinding(1, "'shardstream channel update rows --schema web/click")
 	j.expect(0, "has dropped 1 value", "channel status rows --wait --accept-loss 1-values")
+	upgrade, _, _ := proctest.Command(program, nil, "cluster", "upgrade", "status", "--broker", j.operator)
+	must(t, lacks(upgrade, "channel rows of stream s has dropped 1 value"))
+	if _, stderr, status := proctest.Command(program, nil, "cluster", "upgrade", "finish", "--yes", "--broker", j.operator); status != 0 {
+		t.Fatal(stderr)
+	}
 	run("", "stream encryption s on")
 	put(`"confidential":1`)
 	j.expect(1, "unknown fields confidential, campaign", "channel status rows --wait --accept-loss 1-values")

@@ -3,11 +3,14 @@ package operate
 import (
 	"fmt"
 	"io"
+	"os"
 	"strings"
 
 	"shardstream/admin/health"
 	"shardstream/cmd/internal/cli"
 	"shardstream/cmd/internal/connect"
+	"shardstream/cmd/internal/upgradesteps"
+	"shardstream/gateway/delivery/deliveryroles"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -30,31 +33,42 @@ type upgradeFlags struct {
 	cli.JSONFlag
 }
 
-// look asks all brokers about the update.
-func (f *upgradeFlags) look(e *cli.Env) (health.Upgrade, error) {
-	v, err := f.FetchViewAndStatus(e.Ctx, false)
-	if err != nil {
-		return health.Upgrade{}, err
-	}
-	return health.UpgradeOf(v), nil
+type upgradeStatusCmd struct {
+	upgradeFlags
+	RolesFile string `env:"-" placeholder:"FILE" help:"A copy of the gateways' --delivery-roles, to check the roles of mappings against policies."`
 }
 
-type upgradeStatusCmd struct{ upgradeFlags }
+// upgradeStatus is what `cluster upgrade status --json` prints.
+type upgradeStatus struct {
+	health.Upgrade
+	Steps []upgradesteps.Step `json:"steps"`
+}
 
 func (upgradeStatusCmd) Help() string {
-	return `Also names the gateways and backup jobs of older releases, and what would fail there.
+	return `Until the upgrade is finished, it also names the streams, mirrors, channels and mappings for which you must act, and the
+gateways and backup jobs of older releases. Run it before you upgrade the first server.
 With --json, the state is pending, rolling, held or finished.
 
 Examples:
+  shardstream cluster upgrade status --roles-file cluster/roles.yaml
   shardstream cluster upgrade status --json | jq -r .state`
 }
 
 func (c *upgradeStatusCmd) Run(e *cli.Env) error {
-	u, err := c.look(e)
+	roles, err := c.functionRoles()
+	if err != nil {
+		return cli.Usagef("--roles-file %s: %w", c.RolesFile, err)
+	}
+	v, err := c.FetchViewAndStatus(e.Ctx, false)
 	if err != nil {
 		return err
 	}
-	return c.Print(e, u, func(w io.Writer) {
+	u := health.UpgradeOf(v)
+	steps := []upgradesteps.Step{}
+	if u.State != health.UpgradeFinished {
+		steps = upgradesteps.Find(v, roles)
+	}
+	return c.Print(e, upgradeStatus{u, steps}, func(w io.Writer) {
 		list := func(title string, lines []string) {
 			if len(lines) > 0 {
 				fmt.Fprintf(w, "\n%s:\n  %s\n", title, e.Advice(strings.Join(lines, "\n  ")))
@@ -75,10 +89,36 @@ func (c *upgradeStatusCmd) Run(e *cli.Env) error {
 		list(fmt.Sprint("These wait for level ", u.TargetLevel), u.Waiting)
 		list("Before the upgrade can be finished", u.Blockers)
 		list(fmt.Sprint("These have not shown that they support level ", u.TargetLevel), u.OlderPrograms())
+		if u.State != health.UpgradeFinished {
+			printUpgradeSteps(w, steps)
+		}
 		if u.State == health.UpgradeHeld && len(u.Blockers) == 0 {
 			fmt.Fprintln(w, e.Advice("\nTo finalize the upgrade, after which you can't roll back: shardstream cluster upgrade finish"))
 		}
 	})
+}
+
+// functionRoles returns nil without --roles-file.
+func (c *upgradeStatusCmd) functionRoles() (map[string]string, error) {
+	if c.RolesFile == "" {
+		return nil, nil
+	}
+	text, err := os.ReadFile(c.RolesFile)
+	if err != nil {
+		return nil, err
+	}
+	return deliveryroles.FunctionRoles(text)
+}
+
+func printUpgradeSteps(w io.Writer, steps []upgradesteps.Step) {
+	if len(steps) == 0 {
+		fmt.Fprintln(w, "\nNo stream, mirror, channel or mapping needs an upgrade step.")
+		return
+	}
+	fmt.Fprintln(w, "\nThese need an upgrade step:")
+	for _, s := range steps {
+		fmt.Fprintf(w, "  %s\n    do: %s\n", s.What, cli.Advice(w, s.Do))
+	}
 }
 
 func printRollback(w io.Writer, u health.Upgrade) {
@@ -135,11 +175,15 @@ func (c *upgradeFinishCmd) confirm(e *cli.Env, u health.Upgrade) (health.Upgrade
 	return c.check(e)
 }
 
-// check counts older gateways among the blockers, because brokers would refuse them afterwards.
+// check asks all brokers. It counts older gateways among the blockers, because brokers would refuse them afterwards.
 func (c *upgradeFinishCmd) check(e *cli.Env) (health.Upgrade, error) {
-	u, err := c.look(e)
+	v, err := c.FetchViewAndStatus(e.Ctx, false)
+	if err != nil {
+		return health.Upgrade{}, err
+	}
+	u := health.UpgradeOf(v)
 	for _, g := range u.OlderGateways {
 		u.Blockers = append(u.Blockers, "first upgrade the gateway "+g.String())
 	}
-	return u, err
+	return u, nil
 }

@@ -85,7 +85,20 @@ func (p *kinesisPort) check(e *cli.Env, f *gatewayFlags) error {
 	if err := p.config.WithDefaults().Validate(); err != nil {
 		return cli.Usagef("%w", err)
 	}
+	p.warnOfUpgradeSteps(e, f)
 	return nil
+}
+
+// warnOfUpgradeSteps names the valid settings whose effect has changed since the previous release.
+func (p *kinesisPort) warnOfUpgradeSteps(e *cli.Env, f *gatewayFlags) {
+	if p.config.Credentials != nil && p.config.Credentials().NeedsEndMarker() {
+		e.Log.Warn("end the credentials file with the line '...': without it, you can't remove a field such as streams or expires from an entry",
+			"file", f.Credentials)
+	}
+	if f.DefaultCompression == "off" {
+		e.Log.Warn("--default-compression off does not keep brokers from compressing stored records: " +
+			"to keep a stream's files plain, run 'shardstream stream compression NAME off'")
+	}
 }
 
 // checkAuditFile is like audit.File, but changes no file and returns no sink.

@@ -18,6 +18,21 @@ const endMarker = "..."
 
 func (s *Set) isComplete() bool { return lastLine(values.TextOf(s.text)) == endMarker }
 
+// NeedsEndMarker reports whether an entry has a field whose removal CheckRestrictions could refuse.
+func (s *Set) NeedsEndMarker() bool {
+	if s.isComplete() {
+		return false
+	}
+	for _, entry := range s.limits {
+		for _, field := range entry.fields {
+			if !field.IsZero() {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // entryID identifies a key, a tenant, an issuer or a role.
 type entryID struct{ list, name string }
 

@@ -38,6 +38,16 @@ func (a *Authorizer) CheckDelivery(role func() string, q Query) error {
 	return fmt.Errorf("statement %d covers %s", verdict.statement, request.Principal)
 }
 
+// MayDenyDelivery reports whether CheckDelivery can find a Deny for some role.
+func (a *Authorizer) MayDenyDelivery(q Query) bool {
+	reads, _ := q.Resource.Reading()
+	deniesReads := func(text string) bool {
+		return text != "" && a.policies.of(text).HasDenyOf(policy.Request{Action: reads.Action(), Reads: true})
+	}
+	texts := q.Resource.policyTexts(q.Metadata)
+	return deniesReads(texts.own) || deniesReads(texts.inherited)
+}
+
 // deliveryRequest is like PolicyRequest for a delivery that reads with a role.
 func (q Query) deliveryRequest(role string) policy.Request {
 	request := q.requestWithoutCaller()

@@ -87,6 +87,22 @@ func Parse(ctx context.Context, text []byte, schemas string) (*Set, error) {
 	return s, err
 }
 
+// FunctionRoles returns the ARNs of the roles in a roles file, by the names of their functions. Unlike Parse, it needs
+// neither the credentials nor the directories of a gateway's machine.
+func FunctionRoles(text []byte) (map[string]string, error) {
+	var f file
+	if err := yamlfile.Decode(text, "roles", &f); err != nil {
+		return nil, err
+	}
+	roles := make(map[string]string)
+	for _, e := range f.Roles {
+		for _, item := range e.Functions {
+			roles[item.Name] = e.ARN
+		}
+	}
+	return roles, nil
+}
+
 // Next parses the file that replaces the file of s. If Next fails, a gateway uses the result of Revoke. Next never
 // fails because something was removed. It omits the roles that lack a value, and lists them in Missing.
 // A file with missing values gives no role a new right.

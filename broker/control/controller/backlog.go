@@ -11,8 +11,8 @@ import (
 	"shardstream/stream"
 )
 
-// A backlog holds the copies that are running or waiting. Copies that wait for the same brokers share a queue, so a plan
-// stops at the first that must wait, and visits only the copies that it begins.
+// A backlog holds the copies that are running or waiting, and the leaderships that wait to move. Those that wait for the
+// same brokers share a queue, so a plan stops at the first that must wait, and visits only those that it begins.
 //
 // Entries stay when their shards change. The plan that takes an entry must check it.
 type backlog struct {
@@ -20,6 +20,7 @@ type backlog struct {
 
 	repairs map[repairKey]*repairQueue        // no queue is empty
 	moves   map[string][]placement.Relocation // by the brokers that must copy; no queue is empty
+	leaders map[stream.NodeID][]*pb.Shard     // by the broker that should lead them; no queue is empty
 
 	moveSlots int                                // each broker's limit for the moves
 	homes     map[stream.ShardID]placement.Group // the destinations that the full plan has chosen
@@ -41,6 +42,7 @@ func newBacklog() *backlog {
 	return &backlog{
 		repairs: make(map[repairKey]*repairQueue),
 		moves:   make(map[string][]placement.Relocation),
+		leaders: make(map[stream.NodeID][]*pb.Shard),
 		homes:   make(map[stream.ShardID]placement.Group),
 	}
 }
@@ -76,6 +78,16 @@ func (b *backlog) takeMoves(take func(placement.Relocation) (waits bool)) {
 		b.moves[key] = takeUntil(b.moves[key], take)
 		if len(b.moves[key]) == 0 {
 			delete(b.moves, key)
+		}
+	}
+}
+
+// takeLeaders removes shards from each broker's queue until one waits.
+func (b *backlog) takeLeaders(take func(shard *pb.Shard, to stream.NodeID) (waits bool)) {
+	for _, to := range slices.Sorted(maps.Keys(b.leaders)) {
+		b.leaders[to] = takeUntil(b.leaders[to], func(shard *pb.Shard) bool { return take(shard, to) })
+		if len(b.leaders[to]) == 0 {
+			delete(b.leaders, to)
 		}
 	}
 }

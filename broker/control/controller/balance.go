@@ -9,6 +9,10 @@ import (
 	"shardstream/stream"
 )
 
+// leadersPerStep is how many leaderships one plan moves to a broker to balance the cluster. Thousands at once would delay the
+// puts of all streams.
+const leadersPerStep = 32
+
 // balance moves leaderships of shards that need no other change. Each move gives the shard a new
 // epoch, which delays its puts for a moment. So, except during a rebalance, balance runs seldom (see
 // balanceEvery), and only moves leaderships to brokers that have been up for some time.
@@ -36,13 +40,30 @@ func (p *planner) balance() {
 		})
 	}
 	for _, move := range p.view.leaders(shards) {
-		shard := p.shardOf(move.Shard)
-		for _, r := range shard.Replicas {
-			if r.NodeId == string(move.To) && p.healthy(shard, r) {
-				p.balanceMoves = append(p.balanceMoves, change(shard, r.Id))
-			}
-		}
+		p.backlog.leaders[move.To] = append(p.backlog.leaders[move.To], p.shardOf(move.Shard))
 	}
+	p.continueBalance()
+}
+
+// continueBalance makes the next moves of leaderships that balance has chosen. It forgets the move of a shard that has changed
+// since, or that this plan changes. The next full plan considers that shard again.
+func (p *planner) continueBalance() {
+	getsReplica := make(map[*pb.Shard]bool)
+	for _, place := range p.places {
+		getsReplica[p.state.Shard(place.StreamId, place.Shard)] = true
+	}
+	moved := make(map[stream.NodeID]int)
+	p.backlog.takeLeaders(func(shard *pb.Shard, to stream.NodeID) (waits bool) {
+		if moved[to] == leadersPerStep {
+			return true
+		}
+		r := metadata.ReplicaOn(shard, to)
+		if r != nil && p.isCurrent(shard) && !getsReplica[shard] && p.healthy(shard, r) {
+			p.balanceMoves = append(p.balanceMoves, change(shard, r.Id))
+			moved[to]++
+		}
+		return false
+	})
 }
 
 // mayGainLeaders reports whether leaderships may move to a broker to balance the cluster. A rebalance does not wait until the

@@ -103,7 +103,7 @@ type controller struct {
 	changing    changing      // used by the goroutine of the urgent plan while it runs
 	balancedAt  time.Time     // when a plan last balanced leaderships
 	lookedAt    time.Time     // when lookAtLoads last looked
-	leadersDue  bool          // a group must spread or gather, so the next full plan may balance
+	leadersDue  bool          // a group must spread or gather, or moves wait, so the next full plan may balance
 	voting      chan struct{} // closed when the running change of the voters ends; nil if none runs
 	scaling     chan struct{} // closed when the running scale goroutine ends; nil if none runs
 	nextScale   time.Time

@@ -87,7 +87,7 @@ func (p *planner) needFullPlan() { p.next = 0 }
 // incrementalPlan continues the work of a full plan. It applies the same rules to the shards that have changed since the
 // last plan, and begins waiting copies as others end. So it costs what has changed, however many shards the cluster has.
 //
-// It does not balance leaderships, choose moves or abort copies. The result's next is the time until the next full plan.
+// It does not choose leaders or moves, or abort copies. The result's next is the time until the next full plan.
 // If the survey is outdated, the result is empty. The caller must not use last again.
 func incrementalPlan(state *metadata.State, view planView, last *survey) planned {
 	p := newPlanner(state, view)
@@ -112,6 +112,7 @@ func incrementalPlan(state *metadata.State, view planView, last *survey) planned
 	if len(p.places) == 0 { // repairs come first
 		p.continueMoves(changed)
 	}
+	p.continueBalance()
 	p.purge()
 
 	next := *last

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -153,4 +154,50 @@ func TestFullPlanWaitsForItsReview(t *testing.T) {
 	check("with a stream's timer", after, time.Second)
 	c.endIncrementalPlan(now, planOutcome{state: after, nextFull: idle, survey: c.survey, failed: true})
 	check("after a failed proposal", after, 0)
+}
+
+// returnedBroker returns a world in which the broker "c" is in sync again, and leads none of 3,000 shards.
+func returnedBroker(t *testing.T) *planWorld {
+	w := incrementalWorld(t, 3000, "a", "b", "c")
+	w.fence("c")
+	w.settle()
+	w.register("c")
+	w.runBrokers()
+	return w
+}
+
+func (w *planWorld) ledBy(node string) int {
+	return len(slices.DeleteFunc(w.shards(), func(shard *pb.Shard) bool { return metadata.LeaderNode(shard) != node }))
+}
+
+func TestLeadersAreBalancedInSmallSteps(t *testing.T) {
+	w := returnedBroker(t)
+	w.examined = 0
+	for before := 0; w.step() > 0; before = w.ledBy("c") {
+		if gained := w.ledBy("c") - before; gained > leadersPerStep {
+			t.Fatalf("a broker became the leader of %d shards in one step", gained)
+		}
+	}
+	if led := w.ledBy("c"); led != 1000 || w.examined > 3*3000 {
+		t.Errorf("the broker leads %d shards, after the plans have examined %d", led, w.examined)
+	}
+}
+
+func TestWaitingLeadersDoNotMoveToAnUnfitBroker(t *testing.T) {
+	w := returnedBroker(t)
+	w.step()
+	w.view.health["c"] = link.Health{Stalled: true}
+	w.settle()
+	if led := w.ledBy("c"); led > 0 {
+		t.Errorf("a broker with a stalled disk leads %d shards", led)
+	}
+}
+
+func TestFullPlanResumesBalancing(t *testing.T) {
+	w := returnedBroker(t)
+	var c controller
+	c.endFullPlan(time.Now(), planOutcome{balanced: true, leadersWait: w.plan().leadersWait})
+	if !c.leadersDue {
+		t.Error("the next full plan would discard the waiting moves of leaders")
+	}
 }

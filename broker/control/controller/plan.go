@@ -60,6 +60,8 @@ type planned struct {
 	aborts   int           // copies that no longer fit
 	outlook  *outlook      // nil while the disks are unknown
 	survey   *survey       // nil if only a full plan can follow
+
+	leadersWait bool // the plan leaves moves of leaderships to later plans
 }
 
 // fullPlan compares the metadata with what it should be, and returns the commands that close the
@@ -87,6 +89,7 @@ func fullPlan(state *metadata.State, view planView) planned {
 		result.outlook = &outlook{p.space, p.backlog.waitingMoves()}
 		result.survey = p.survey()
 	}
+	result.leadersWait = len(p.backlog.leaders) > 0
 	return result
 }
 

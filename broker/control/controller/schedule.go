@@ -74,6 +74,8 @@ type planOutcome struct {
 	survey   *survey       // nil if only a full plan can follow
 	balanced bool          // the plan moved leaderships to balance them
 	failed   bool
+
+	leadersWait bool // see planned
 }
 
 // plan starts the plans that are due. Clients and stopping brokers wait for the urgent plan, so its cost must not grow
@@ -124,7 +126,7 @@ func (c *controller) beginFullPlan(ctx context.Context, now time.Time, state *me
 	c.full.begin(c, func() planOutcome {
 		began := time.Now()
 		p := fullPlan(state, view)
-		out := planOutcome{state: state, next: p.next, took: time.Since(began), survey: p.survey, balanced: p.balances}
+		out := planOutcome{state: state, next: p.next, took: time.Since(began), survey: p.survey, balanced: p.balances, leadersWait: p.leadersWait}
 		c.publish("full", p)
 		if !view.balance && len(state.Brokers()) > 1 {
 			out.next = min(out.next, untilBalance)
@@ -138,6 +140,9 @@ func (c *controller) endFullPlan(now time.Time, out planOutcome) {
 	c.full.reviewAt = now
 	if out.balanced {
 		c.balancedAt = now
+	}
+	if out.leadersWait { // the next full plan discards the backlog, so it must choose them again
+		c.leadersDue = true
 	}
 	if out.survey != nil && !out.failed {
 		c.survey = out.survey

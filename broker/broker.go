@@ -101,10 +101,9 @@ func (b *Broker) raftDir() string { return filepath.Join(b.cfg.DataDir, "raft") 
 // because a broker that has just restarted with a new address may not be registered yet.
 func (b *Broker) grpcAddressOf(node string) string {
 	if b.group != nil {
-		for _, m := range b.group.Members() {
-			if string(m.NodeID) == node && m.State == member.Alive && m.GRPC != "" && m.ClusterID == b.identity.ClusterID {
-				return m.GRPC
-			}
+		m, found := member.Find(b.group.Members(), stream.NodeID(node))
+		if found && m.State == member.Alive && m.GRPC != "" && m.ClusterID == b.identity.ClusterID {
+			return m.GRPC
 		}
 	}
 	return b.meta.State().Broker(node).GetGrpcAddress()

@@ -62,12 +62,11 @@ func withPort(host string, l net.Listener) string {
 // gossip. So raft's configuration need not change when a server restarts with another address.
 func addressOf(members func() []member.Member) func(serverID string) (string, bool) {
 	return func(serverID string) (string, bool) {
-		for _, m := range members() {
-			if raftfsm.ServerID(string(m.NodeID), m.DiskID) == serverID && m.Raft != "" {
-				return m.Raft, true
-			}
+		m, found := member.Find(members(), stream.NodeID(raftfsm.NodeOf(serverID)))
+		if !found || raftfsm.ServerID(string(m.NodeID), m.DiskID) != serverID {
+			return "", false
 		}
-		return "", false
+		return m.Raft, m.Raft != ""
 	}
 }
 

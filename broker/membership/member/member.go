@@ -142,6 +142,7 @@ type Group struct {
 	facts   Facts
 	left    bool
 	seen    map[string]Member // by gossip name
+	sorted  []Member          // the result of Members; nil after a change
 	changed chan struct{}     // closed and replaced by each change
 }
 
@@ -218,7 +219,7 @@ func (g *Group) Self() Member {
 
 // Members returns all nodes that this process has ever seen, including this node, sorted by node
 // id. If several processes of a node were seen, Members returns the newest live process, or else
-// the newest stopped process.
+// the newest stopped process. The caller must not modify the slice.
 func (g *Group) Members() []Member {
 	members, _ := g.Watch()
 	return members
@@ -228,14 +229,29 @@ func (g *Group) Members() []Member {
 func (g *Group) Watch() ([]Member, <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if g.sorted == nil { // the Raft leader looks up an address for each message that it sends
+		g.sorted = g.sortLocked()
+	}
+	return g.sorted, g.changed
+}
+
+func (g *Group) sortLocked() []Member {
 	best := make(map[stream.NodeID]Member)
 	for _, m := range g.seen {
 		if old, ok := best[m.NodeID]; !ok || supersedes(m, old) {
 			best[m.NodeID] = m
 		}
 	}
-	members := slices.SortedFunc(maps.Values(best), func(a, b Member) int { return cmp.Compare(a.NodeID, b.NodeID) })
-	return members, g.changed
+	return slices.SortedFunc(maps.Values(best), func(a, b Member) int { return cmp.Compare(a.NodeID, b.NodeID) })
+}
+
+// Find returns a node's entry in a result of Members.
+func Find(members []Member, node stream.NodeID) (Member, bool) {
+	i, found := slices.BinarySearchFunc(members, node, func(m Member, node stream.NodeID) int { return cmp.Compare(m.NodeID, node) })
+	if !found {
+		return Member{}, false
+	}
+	return members[i], true
 }
 
 // DuplicateNodes returns the other processes with this node's id that gossip takes for alive.
@@ -323,7 +339,7 @@ func (g *Group) note(n *memberlist.Node, alive bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	old, known := g.seen[n.Name]
-	g.seen[n.Name] = m
+	g.seen[n.Name], g.sorted = m, nil
 	for name, other := range g.seen {
 		if other.NodeID != m.NodeID || name == n.Name {
 			continue

@@ -80,6 +80,23 @@ func await(t *testing.T, g *Group, want string) {
 	}
 }
 
+// TestLookupSortsNothing matters to the Raft leader, whose CPU time would otherwise grow with the square of the brokers.
+func TestLookupSortsNothing(t *testing.T) {
+	g := &Group{seen: make(map[string]Member)}
+	for i := range 100 {
+		node := stream.NodeID(fmt.Sprint("n", i))
+		g.seen[string(node)] = Member{Facts: Facts{NodeID: node}}
+	}
+	allocations := testing.AllocsPerRun(100, func() {
+		if m, found := Find(g.Members(), "n42"); !found || m.NodeID != "n42" {
+			t.Fatalf("found %v", m)
+		}
+	})
+	if _, found := Find(g.Members(), "n100"); found || allocations > 0 {
+		t.Errorf("an unknown node is found: %t; a lookup allocates %v times", found, allocations)
+	}
+}
+
 func TestMembersFindEachOther(t *testing.T) {
 	bubble(t, func(t *testing.T, n *memnet.Network) {
 		// The seed starts last. The others retry until it runs.

@@ -652,7 +652,7 @@ func TestLeadershipsReturnOnlyToEligibleNodes(t *testing.T) {
 	w.view.balance = true
 	clear(w.planned)
 	w.settle()
-	if got := w.leaders(); got["b"] != even["b"] || w.planned["MoveLeaders"] != 1 {
+	if got := w.leaders(); got["b"] != even["b"] || w.planned["MoveLeaders"] != (even["b"]+leadersPerStep-1)/leadersPerStep {
 		t.Fatal(got, even, w.planned)
 	}
 }

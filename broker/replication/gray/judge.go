@@ -97,8 +97,10 @@ func (j *Judge) Adopt(verdicts *pb.SlowVerdicts) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.adoptedAt = time.Now()
-	for node := range j.brokers {
-		j.setLocked(node, verdictOn(verdicts, node))
+	if len(verdicts.Brokers) > 0 || len(j.Verdicts().Brokers) > 0 { // otherwise a heartbeat's cost would grow with the cluster
+		for node := range j.brokers {
+			j.setLocked(node, verdictOn(verdicts, node))
+		}
 	}
 	j.load.adopt(verdicts.LoadedDisks)
 	j.publishLocked(verdicts)

@@ -22,6 +22,8 @@ const (
 	gatewaySilence = 300 * time.Millisecond
 	// gatewayAttempt limits one round of puts. The next round uses the shard leaders that are known by then.
 	gatewayAttempt = 250 * time.Millisecond
+	// gatewayPatience limits all rounds. A large cluster needs about half a second of CPU time per simulated second.
+	gatewayPatience = 2 * scaleFailover
 )
 
 // A bubbleGateway loads the brokers as a gateway does: it watches the metadata, and puts records to the shard leaders
@@ -111,7 +113,7 @@ func (g *bubbleGateway) newBatch(id stream.ShardID) *pb.ShardBatch {
 
 // put retries batches until all are acknowledged.
 func (g *bubbleGateway) put(batches []*pb.ShardBatch) {
-	for began := time.Now(); time.Since(began) < bubbleTimeout; time.Sleep(5 * bubblePace) {
+	for began := time.Now(); time.Since(began) < gatewayPatience; time.Sleep(5 * bubblePace) {
 		byLeader, view := make(map[string][]*pb.ShardBatch), g.view.Load()
 		for _, b := range batches {
 			s := view.Stream(b.Shard.StreamId)
@@ -133,7 +135,9 @@ func (g *bubbleGateway) put(batches []*pb.ShardBatch) {
 			b.Repeat = true
 		}
 	}
-	g.c.t.Errorf("%d shards take no puts, such as %v", len(batches), batches[0].Shard)
+	state, first := g.c.state(), batches[0].Shard
+	g.c.t.Errorf("%d shards take no puts, such as %v; gateway %d has index %d of %d",
+		len(batches), state.Shard(first.StreamId, first.Shard), g.number, g.view.Load().Index, state.Index())
 }
 
 // append makes one call to a shard leader, and returns the batches that it has not acknowledged.

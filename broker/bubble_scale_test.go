@@ -50,7 +50,7 @@ func TestBubbleGrowth(t *testing.T) {
 		if _, err := fmt.Sscanf(size, "%d:%d", &brokers, &shards); err != nil || brokers < 6 || shards%pairShards != 0 {
 			t.Fatalf("SHARDSTREAM_SCALE has %q, want at least 6 brokers and a multiple of %d shards, such as 12:1536", size, pairShards)
 		}
-		s := &scaleRun{note: func(row string, value float64) {
+		s := &scaleRun{profiler: newNodeProfiler(t), note: func(row string, value float64) {
 			t.Logf("%s: %s: %.4g", size, row, value)
 			table.Add(row, size, value)
 		}}
@@ -63,6 +63,7 @@ func TestBubbleGrowth(t *testing.T) {
 type scaleRun struct {
 	*bubbleCluster
 	note     func(row string, value float64)
+	profiler *nodeProfiler
 	planning planningCounter
 	gateways []*bubbleGateway
 }
@@ -166,10 +167,12 @@ func (s *scaleRun) measureIdle() {
 	s.note("connections between brokers, per broker", float64(s.connections())/brokers)
 
 	before := s.count()
-	time.Sleep(scaleIdle)
+	cpu := s.profiler.measure(func() { time.Sleep(scaleIdle) })
 	after := s.count()
 	var messages, bytes []float64
+	var followersCPU time.Duration
 	for _, n := range s.followers() {
+		followersCPU += cpu[n.name]
 		messages = append(messages, (after.messages[n.machine]-before.messages[n.machine])/seconds)
 		bytes = append(bytes, (after.bytes[n.machine]-before.bytes[n.machine])/seconds)
 	}
@@ -177,6 +180,10 @@ func (s *scaleRun) measureIdle() {
 	s.note("idle: messages/s of the median Raft follower to other brokers", report.Quantile(messages, 0.5))
 	s.note("idle: their bytes/s", report.Quantile(bytes, 0.5))
 	s.note("idle: messages/s of the Raft leader to other brokers", (after.messages[leader]-before.messages[leader])/seconds)
+	if cpu != nil {
+		s.note("idle: CPU ms/s of the mean Raft follower", 1000*followersCPU.Seconds()/seconds/(brokers-1))
+		s.note("idle: CPU ms/s of the Raft leader", 1000*cpu[s.raftLeader().name].Seconds()/seconds)
+	}
 	s.note("idle: CPU ms/s of the whole simulation, per broker", 1000*(after.cpu-before.cpu).Seconds()/seconds/brokers)
 	s.note("idle: Raft entries", float64(after.index-before.index))
 	s.note("idle: shards that plans examine per second", float64(after.examined-before.examined)/seconds)

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"runtime/pprof"
 	"slices"
 	"strings"
 	"sync"
@@ -231,6 +232,7 @@ func (n *bubbleNode) start() {
 		cfg.recordsFS = &bubbleVolume{FS: cfg.recordsFS}
 	}
 	n.process.Go(func() {
+		pprof.SetGoroutineLabels(pprof.WithLabels(ctx, pprof.Labels(nodeLabel, n.name)))
 		b, err := Open(ctx, cfg)
 		if err != nil {
 			_ = cfg.GRPCListener.Close()

@@ -114,16 +114,18 @@ func (s *scaleRun) poll(what string, holds func() bool) {
 	}
 }
 
-// awaitRest waits until all streams are active, all shards are in sync, and five running brokers vote.
+// awaitRest waits until all streams are active, all shards are in sync, and five running brokers are the only voters.
+// A dead voter is demoted after its replacement is promoted. In between, the loss of a zone can leave three of six voters.
 func (s *scaleRun) awaitRest() {
 	s.t.Helper()
 	s.poll("the cluster is at rest", func() bool {
-		voters := 0
+		voters, running := 0, 0
 		for _, server := range s.raftLeader().broker().meta.Servers() {
-			voters += toInt(server.Voter && s.node(server.NodeID).broker() != nil)
+			voters += toInt(server.Voter)
+			running += toInt(server.Voter && s.node(server.NodeID).broker() != nil)
 		}
 		isChanging := func(s *pb.Stream) bool { return s.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE }
-		return voters == 5 && !slices.ContainsFunc(s.state().Streams(), isChanging) && s.isInSync()
+		return voters == 5 && running == 5 && !slices.ContainsFunc(s.state().Streams(), isChanging) && s.isInSync()
 	})
 }
 

@@ -50,7 +50,7 @@ func TestBubbleGrowth(t *testing.T) {
 		if _, err := fmt.Sscanf(size, "%d:%d", &brokers, &shards); err != nil || brokers < 6 || shards%pairShards != 0 {
 			t.Fatalf("SHARDSTREAM_SCALE has %q, want at least 6 brokers and a multiple of %d shards, such as 12:1536", size, pairShards)
 		}
-		s := &scaleRun{note: func(row string, value float64) {
+		s := &scaleRun{profiler: newNodeProfiler(t), note: func(row string, value float64) {
 			t.Logf("%s: %s: %.4g", size, row, value)
 			table.Add(row, size, value)
 		}}
@@ -63,6 +63,7 @@ func TestBubbleGrowth(t *testing.T) {
 type scaleRun struct {
 	*bubbleCluster
 	note     func(row string, value float64)
+	profiler *nodeProfiler
 	planning planningCounter
 	gateways []*bubbleGateway
 }
@@ -113,16 +114,18 @@ func (s *scaleRun) poll(what string, holds func() bool) {
 	}
 }
 
-// awaitRest waits until all streams are active, all shards are in sync, and five running brokers vote.
+// awaitRest waits until all streams are active, all shards are in sync, and five running brokers are the only voters.
+// A dead voter is demoted after its replacement is promoted. In between, the loss of a zone can leave three of six voters.
 func (s *scaleRun) awaitRest() {
 	s.t.Helper()
 	s.poll("the cluster is at rest", func() bool {
-		voters := 0
+		voters, running := 0, 0
 		for _, server := range s.raftLeader().broker().meta.Servers() {
-			voters += toInt(server.Voter && s.node(server.NodeID).broker() != nil)
+			voters += toInt(server.Voter)
+			running += toInt(server.Voter && s.node(server.NodeID).broker() != nil)
 		}
 		isChanging := func(s *pb.Stream) bool { return s.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE }
-		return voters == 5 && !slices.ContainsFunc(s.state().Streams(), isChanging) && s.isInSync()
+		return voters == 5 && running == 5 && !slices.ContainsFunc(s.state().Streams(), isChanging) && s.isInSync()
 	})
 }
 
@@ -166,10 +169,12 @@ func (s *scaleRun) measureIdle() {
 	s.note("connections between brokers, per broker", float64(s.connections())/brokers)
 
 	before := s.count()
-	time.Sleep(scaleIdle)
+	cpu := s.profiler.measure(func() { time.Sleep(scaleIdle) })
 	after := s.count()
 	var messages, bytes []float64
+	var followersCPU time.Duration
 	for _, n := range s.followers() {
+		followersCPU += cpu[n.name]
 		messages = append(messages, (after.messages[n.machine]-before.messages[n.machine])/seconds)
 		bytes = append(bytes, (after.bytes[n.machine]-before.bytes[n.machine])/seconds)
 	}
@@ -177,6 +182,10 @@ func (s *scaleRun) measureIdle() {
 	s.note("idle: messages/s of the median Raft follower to other brokers", report.Quantile(messages, 0.5))
 	s.note("idle: their bytes/s", report.Quantile(bytes, 0.5))
 	s.note("idle: messages/s of the Raft leader to other brokers", (after.messages[leader]-before.messages[leader])/seconds)
+	if cpu != nil {
+		s.note("idle: CPU ms/s of the mean Raft follower", 1000*followersCPU.Seconds()/seconds/(brokers-1))
+		s.note("idle: CPU ms/s of the Raft leader", 1000*cpu[s.raftLeader().name].Seconds()/seconds)
+	}
 	s.note("idle: CPU ms/s of the whole simulation, per broker", 1000*(after.cpu-before.cpu).Seconds()/seconds/brokers)
 	s.note("idle: Raft entries", float64(after.index-before.index))
 	s.note("idle: shards that plans examine per second", float64(after.examined-before.examined)/seconds)

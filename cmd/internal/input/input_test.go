@@ -138,7 +138,14 @@ func TestBadJSONIsNeverPutInPieces(t *testing.T) {
 	check(t, values, "{ // note\n\"l\": [\n\"x\"\n]}", "error: stdin, line 1: not JSON…")
 	check(t, values, "[1,23", "=1", "error: …truncated")
 	check(t, values, "[{},\n", "={}", "error: …truncated")
-	check(t, values, "[{}", "={}", "error: stdin, line 1: …")
+	check(t, values, "[{}", "={}", "error: stdin, line 1: …truncated")
+	check(t, values, "[{} {}]", "={}", "error: stdin, line 1: not JSON: invalid character '{' after array element")
+	check(t, values, "[{},]", "={}", "error: stdin, line 1: not JSON: invalid character ',' looking for beginning of value")
+}
+
+func TestCompactingKeepsTheSpellingOfJSON(t *testing.T) {
+	values := &Reader{Format: JSON, Keys: Keys{Optional: true}}
+	check(t, values, `[{"k": 1.50E3, "k": "<\ud800\u00e9\/ "}]`, `={"k":1.50E3,"k":"<\ud800\u00e9\/ "}`)
 }
 
 func TestCSVAsPeopleSaveIt(t *testing.T) {
@@ -433,5 +440,31 @@ func TestCorruptUTF16IsNotPut(t *testing.T) {
 	got := read(byPath("a"), strings.NewReader(wide("\ufeff"+`{"a":"`)+"\x00\xd8"+wide(`"}`+"\n")))
 	if len(got) != 1 || !strings.Contains(got[0], "line 1: not valid UTF-8 or UTF-16") {
 		t.Errorf("got %q", got)
+	}
+}
+
+// BenchmarkJSON covers JSON lines, which need no decoder, and the two forms that do.
+func BenchmarkJSON(b *testing.B) {
+	const count = 1000
+	const record = `{"user": {"id": 4711, "name": "Zoë"}, "page": "/cart?item=17", "tags": ["a", "b"], "ms": 12.5}`
+	for _, form := range []struct{ name, content string }{
+		{"lines", strings.Repeat(record+"\n", count)},
+		{"array", "[" + strings.Repeat(record+",\n", count-1) + record + "]"},
+		{"indented", strings.Repeat(strings.ReplaceAll(record, ", ", ",\n  ")+"\n", count)},
+	} {
+		b.Run(form.name, func(b *testing.B) {
+			b.SetBytes(int64(len(form.content)))
+			for b.Loop() {
+				r := &Reader{Files: []string{"-"}, Stdin: strings.NewReader(form.content), Format: JSON, Keys: Keys{Optional: true}, Limit: 1000}
+				records := 0
+				err := r.Read(func(record Record) bool {
+					records++
+					return record.Err == nil
+				})
+				if err != nil || records != count {
+					b.Fatalf("read %d records: %v", records, err)
+				}
+			}
+		})
 	}
 }

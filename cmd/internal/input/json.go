@@ -2,10 +2,11 @@ package input
 
 import (
 	"bytes"
-	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"shardstream/internal/jsonscan"
 	"shardstream/internal/text"
@@ -20,6 +21,29 @@ const jsonSpace = " \t\r\n"
 // A syntaxError describes JSON that can't be decoded. Other errors of this file come from the consumer of the records.
 type syntaxError struct{ error }
 
+// classicWords gives the errors of jsontext the words of encoding/json, which all our other messages about JSON have.
+var classicWords = strings.NewReplacer(
+	"at start of value", "looking for beginning of value",
+	"at start of string", "looking for beginning of object key string",
+	"after object value", "after object key:value pair",
+	"object name", "object key",
+	"in number", "in numeric literal",
+)
+
+// decodingError returns the syntaxError for an error of a decoder. It omits the decoder's byte offset, which does
+// not count from the start of the file.
+func decodingError(err error) error {
+	invalid, ok := errors.AsType[*jsontext.SyntacticError](err)
+	if !ok || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, errLong) {
+		return syntaxError{err}
+	}
+	reason := invalid.Err.Error()
+	if !strings.Contains(reason, " in literal") {
+		reason, _, _ = strings.Cut(reason, " (expecting")
+	}
+	return syntaxError{errors.New(classicWords.Replace(reason))}
+}
+
 // readJSON yields each top-level value, and each element of a top-level array.
 func (f *file) readJSON() error {
 	f.found(Found{})
@@ -29,7 +53,8 @@ func (f *file) readJSON() error {
 		line, yielded := f.line, f.yielded
 		startsLine := f.startsLine && len(bytes.TrimLeft(f.chunk[:f.used], jsonSpace)) == 0
 		value := bytes.TrimRight(f.chunk[f.used:], jsonSpace)
-		if startsLine && f.endsLine && !jsonscan.IsArray(value) && jsonscan.Valid(value) { // most input needs no decoder
+		// Most input has one value on each line. jsonscan checks such a line faster than jsontext does.
+		if startsLine && f.endsLine && !jsonscan.IsArray(value) && jsonscan.Valid(value) {
 			f.used, isJSONLines = len(f.chunk), true
 			if err := f.acceptValue(f.here(), value); err != nil {
 				return err
@@ -38,7 +63,8 @@ func (f *file) readJSON() error {
 		}
 		err := f.decodeValue()
 		if syntax, ok := errors.AsType[syntaxError](err); ok {
-			err = f.skipBadValue(line, syntax.error, isJSONLines && startsLine && f.yielded == yielded)
+			amongLines := isJSONLines && startsLine && f.yielded == yielded
+			err = f.skipBadValue(line, syntax.error, amongLines)
 		} else {
 			isJSONLines = startsLine && f.line == line
 		}
@@ -62,7 +88,9 @@ func (f *file) skipSpace() bool {
 
 // decodeValue yields the next top-level value, or its elements, and consumes nothing after it.
 func (f *file) decodeValue() error {
-	rest, decoder := f.chunk[f.used:], json.NewDecoder(f.source)
+	rest := f.chunk[f.used:]
+	// A record may repeat a name. acceptValue refuses invalid UTF-8 with better advice, and reading then continues.
+	decoder := jsontext.NewDecoder(f.source, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 	f.startRecord(maxValue)
 	var err error
 	switch {
@@ -74,44 +102,44 @@ func (f *file) decodeValue() error {
 		err = syntaxError{fmt.Errorf("%.40q is neither an object nor an array, nor a value on a line of its own", bytes.TrimSpace(rest))}
 	}
 	if err == nil {
-		unread, _ := io.Copy(io.Discard, decoder.Buffered())
-		f.used -= int(unread)
+		f.used -= len(decoder.UnreadBuffer())
 	}
 	return err
 }
 
-func (f *file) decodeElements(decoder *json.Decoder) error {
-	_, _ = decoder.Token() // the caller has seen the bracket
-	for decoder.More() {
+// decodeElements yields each element of the array that the decoder reads next.
+func (f *file) decodeElements(decoder *jsontext.Decoder) error {
+	_, _ = decoder.ReadToken()                        // the caller has seen the bracket
+	for decoder.PeekKind() != jsontext.KindEndArray { // if the peek fails, decodeRecord gets its error
 		if err := f.decodeRecord(decoder, true); err != nil {
 			return err
 		}
 		f.startRecord(maxValue)
 	}
-	if _, err := decoder.Token(); err != nil {
-		return syntaxError{err}
+	if _, err := decoder.ReadToken(); err != nil {
+		return decodingError(err)
 	}
 	return nil
 }
 
 // decodeRecord yields the decoder's next value. An element, or a value that spans lines, loses its white space.
-func (f *file) decodeRecord(decoder *json.Decoder, isElement bool) error {
-	var value json.RawMessage
-	if err := decoder.Decode(&value); err != nil {
-		return syntaxError{err}
+func (f *file) decodeRecord(decoder *jsontext.Decoder, isElement bool) error {
+	value, err := decoder.ReadValue()
+	if err != nil {
+		return decodingError(err)
 	}
 	if jsonscan.IsNumber(value) { // the decoder ends a number at any other byte, and at the end of a truncated file
-		if next, _ := io.ReadAll(io.LimitReader(decoder.Buffered(), 1)); len(next) == 0 {
+		switch next := decoder.UnreadBuffer(); {
+		case len(next) == 0:
 			return syntaxError{io.ErrUnexpectedEOF}
-		} else if !bytes.ContainsAny(next, ",]"+jsonSpace) {
+		case !bytes.ContainsAny(next[:1], ",]"+jsonSpace):
 			return syntaxError{fmt.Errorf("invalid character %q after a number", next[0])}
 		}
 	}
 	at := f.from(f.line - int64(bytes.Count(value, []byte("\n"))))
 	if isElement || at.Last > at.Line {
-		var compact bytes.Buffer
-		_ = json.Compact(&compact, value) // the value is valid
-		value = compact.Bytes()
+		value = value.Clone() // the original is a part of the decoder's buffer
+		_ = value.Compact()   // the value is valid
 	}
 	return f.acceptValue(at, value)
 }

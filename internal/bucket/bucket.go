@@ -49,6 +49,9 @@ func (c S3Config) Open(ctx context.Context, location string) (Bucket, error) {
 }
 
 // Dir is a directory. Only its owner can read what Put creates there.
+//
+// Unlike a bucket of a Directory, it uses no os.Root, and follows all symbolic links. It holds a backup or the
+// archive, where only the operator writes, and which must stay readable after a part has moved to another disk.
 type Dir string
 
 func (d Dir) path(key string) string { return filepath.Join(string(d), filepath.FromSlash(key)) }
@@ -87,19 +90,12 @@ func (d Dir) List(_ context.Context, prefix string) (objects []Object, err error
 
 // Delete also removes the directories of the key that are then empty.
 func (d Dir) Delete(_ context.Context, key string) error {
-	if err := d.deleteFile(key); err != nil {
+	if err := unlessMissing(os.Remove(d.path(key))); err != nil {
 		return err
 	}
 	dir := filepath.Dir(key)
 	for dir != "." && filepath.IsLocal(dir) && syscall.Rmdir(d.path(dir)) == nil { // os.Remove would also remove a link
 		dir = filepath.Dir(dir)
-	}
-	return nil
-}
-
-func (d Dir) deleteFile(key string) error {
-	if err := os.Remove(d.path(key)); !errors.Is(err, fs.ErrNotExist) {
-		return err
 	}
 	return nil
 }

@@ -11,13 +11,10 @@ import (
 	"io/fs"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
-
-	"shardstream/internal/durable"
 )
 
 // Found describes an object to a writer that must not replace it.
@@ -33,7 +30,7 @@ func Find(ctx context.Context, s Store, key string) (Found, error) {
 	}
 	head, err := s.Head(ctx, key)
 	if d, ok := s.(dirStore); ok && err == nil {
-		err = durable.SyncDir(filepath.Dir(d.path(key))) // the writer may have died before it did that
+		err = d.syncParent(key) // the writer may have died before it did that
 	}
 	return Found{Size: head.Size}, err
 }
@@ -68,10 +65,7 @@ func Read(ctx context.Context, s Store, key string) (io.ReadCloser, error) {
 		}
 		return d, nil
 	case dirStore:
-		if err := checkKey(key); err != nil {
-			return nil, err
-		}
-		return os.Open(s.path(key))
+		return s.open(key)
 	}
 	content, err := s.Get(ctx, key)
 	return io.NopCloser(bytes.NewReader(content)), err

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-
-	"shardstream/internal/durable"
 )
 
 // Trial names the calls that a writer will need.
@@ -55,7 +53,7 @@ func Try(ctx context.Context, s Store, t Trial) error {
 func (t Trial) prepare(ctx context.Context, s Store) error {
 	switch s := s.(type) {
 	case dirStore:
-		return errors.Join(checkKey(t.Key), durable.MkdirAll(string(s.Dir)))
+		return s.prepare(t.Key)
 	case *s3Bucket:
 		if t.List { // as Find does it, so a right for the writer's own prefix is enough
 			if _, err := s.ListPage(ctx, t.Key, ""); err != nil {

@@ -34,6 +34,30 @@ func MkdirAll(dir string) error {
 	return SyncDir(parent)
 }
 
+// MkdirAllIn is like MkdirAll, for a directory below a root.
+func MkdirAllIn(root *os.Root, dir string) error {
+	parent := filepath.Dir(filepath.Clean(dir))
+	if _, err := root.Stat(dir); !errors.Is(err, os.ErrNotExist) || parent == dir {
+		return err
+	}
+	if err := MkdirAllIn(root, parent); err != nil {
+		return err
+	}
+	if err := root.Mkdir(dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+		return err
+	}
+	return SyncDirIn(root, parent)
+}
+
+// SyncDirIn is like SyncDir, for a directory below a root.
+func SyncDirIn(root *os.Root, dir string) error {
+	d, err := root.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.Sync(), d.Close())
+}
+
 // WriteFile creates or replaces a file that only its owner can read.
 func WriteFile(path string, content []byte) error { return write(path, content, nil, os.Rename) }
 

@@ -25,15 +25,14 @@ func TestDisownReplicasKeepsOtherOwners(t *testing.T) {
 		{helmOverruled + "," + kubectl, "[" + removal(1, "kubectl", "f:spec") + "]"},
 	} {
 		patches := make(chan string, 1)
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		server := httptest.NewTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Method == http.MethodPatch && r.Header.Get("Content-Type") == "application/json-patch+json" {
 				body, _ := io.ReadAll(r.Body)
 				patches <- string(body)
 			}
 			fmt.Fprintf(w, `{"metadata":{"managedFields":[%s]},"spec":{"replicas":5}}`, tt.managers)
 		}))
-		t.Cleanup(server.Close)
-		c := &Client{server: server.URL, token: func() ([]byte, error) { return nil, nil }, http: server.Client()}
+		c := &Client{server: "http://kubernetes.test", token: func() ([]byte, error) { return nil, nil }, http: server.Client()}
 		err := c.DisownReplicas(t.Context(), "statefulsets/s")
 		close(patches)
 		if patch := <-patches; err != nil || patch != tt.patch {

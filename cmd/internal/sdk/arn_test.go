@@ -6,16 +6,13 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-
-	"github.com/aws/aws-sdk-go-v2/service/kinesis"
 )
 
 func TestStreamName(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	server := httptest.NewTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, `{"StreamDescriptionSummary":{"StreamARN":"arn:aws:kinesis:us-east-1:111111111111:stream/orders"}}`)
 	}))
-	defer server.Close()
-	client := kinesis.New(kinesis.Options{BaseEndpoint: &server.URL, Region: "us-east-1"})
+	client := clientOf(server)
 	for in, want := range map[string]string{
 		"orders": "orders",
 		"arn:aws:kinesis:eu-west-1:111111111111:stream/orders":              "orders",

@@ -14,13 +14,12 @@ import (
 )
 
 func TestGatewaysRefusalOfALossNamesTheFlag(t *testing.T) {
-	gateway := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	gateway := httptest.NewTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusConflict)
 		_, _ = io.WriteString(w, `{"code":"LossNotAccepted","message":"for HTTP clients","losses":[{"name":"7","cause":"7 records have no copy"}]}`)
 	}))
-	defer gateway.Close()
-	client := kinesis.New(kinesis.Options{
-		BaseEndpoint: &gateway.URL, Region: "us-east-1", Credentials: credentials.NewStaticCredentialsProvider("key", "secret", ""),
+	client := clientOf(gateway, func(o *kinesis.Options) {
+		o.Credentials = credentials.NewStaticCredentialsProvider("key", "secret", "")
 	})
 
 	err := CallConsole(t.Context(), client, http.MethodPost, "streams/orders/mirror", nil, nil)

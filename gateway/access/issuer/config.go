@@ -1,9 +1,11 @@
 package issuer
 
 import (
+	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"net/url"
 	"os"
@@ -21,6 +23,8 @@ type Config struct {
 	Audiences []string // a token needs one of them
 	CAFile    string   // replaces the system's authorities
 	JWKSFile  string   // replaces discovery
+
+	dial func(ctx context.Context, network, address string) (net.Conn, error) // nil, except in tests with an in-memory server
 }
 
 // Check returns an error unless the gateway can get the issuer's keys safely.

@@ -57,6 +57,9 @@ func newServer(c Config, podFiles string) (s server, err error) {
 	s = server{transport: &http.Transport{
 		Proxy: http.ProxyFromEnvironment, DialContext: dns.Dialer(fetchTimeout), DisableKeepAlives: true, TLSClientConfig: &tls.Config{},
 	}}
+	if c.dial != nil {
+		s.transport.Proxy, s.transport.DialContext = nil, c.dial
+	}
 	if c.URL == OwnCluster {
 		token, err := os.ReadFile(filepath.Join(podFiles, "token"))
 		if errors.Is(err, fs.ErrNotExist) && c.CAFile == "" {

@@ -52,50 +52,60 @@ func authorityOf(s *httptest.Server) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw})
 }
 
+// serveInMemory returns the Config of an issuer whose requests go to handler. It needs no port, so it works with synctest.
+func serveInMemory(t *testing.T, url string, handler http.Handler) Config {
+	transport := httptest.NewTestServer(t, handler).Client().Transport.(*http.Transport)
+	return Config{URL: url, dial: transport.DialContext}
+}
+
 func TestOutageAndRotationOfAnIssuer(t *testing.T) {
 	t.Parallel()
-	issuer := idp.Start(t)
-	v, old := trusting(Config{URL: issuer.URL}), issuer.Token("a")
-	expect := func(when, token, want string) {
-		t.Helper()
-		if got := outcome(t, v, token); got != want {
-			t.Errorf("%s: %s, want %s", when, got, want)
+	synctest.Test(t, func(t *testing.T) {
+		issuer := idp.New("http://127.0.0.1")
+		v, old := trusting(serveInMemory(t, issuer.URL, issuer)), issuer.Token("a")
+		expect := func(when, token, want string) {
+			t.Helper()
+			time.Sleep(time.Millisecond) // simulated time; calls of one instant share a fetch
+			if got := outcome(t, v, token); got != want {
+				t.Errorf("%s: %s, want %s", when, got, want)
+			}
 		}
-	}
-	issuer.Down.Store(true)
-	expect("no key is known", old, CodeUnreachable)
-	issuer.Down.Store(false)
-	expect("the issuer is back", old, "ok")
-	issuer.Down.Store(true)
-	issuer.Rotate()
-	expect("a new key during an outage", issuer.Token("a"), CodeUnreachable)
-	expect("a known key during an outage", old, "ok")
-	issuer.Down.Store(false)
-	expect("a new key", issuer.Token("a"), "ok")
-	expect("the previous key", old, "ok")
+		issuer.Down.Store(true)
+		expect("no key is known", old, CodeUnreachable)
+		issuer.Down.Store(false)
+		expect("the issuer is back", old, "ok")
+		issuer.Down.Store(true)
+		issuer.Rotate()
+		expect("a new key during an outage", issuer.Token("a"), CodeUnreachable)
+		expect("a known key during an outage", old, "ok")
+		issuer.Down.Store(false)
+		expect("a new key", issuer.Token("a"), "ok")
+		expect("the previous key", old, "ok")
+	})
 }
 
 func TestKnownKeysDoNotWaitForAnIssuerThatHangs(t *testing.T) {
 	t.Parallel()
-	issuer, hanging := idp.New(""), make(chan struct{})
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if issuer.Down.Load() {
-			close(hanging)
-			<-r.Context().Done()
+	synctest.Test(t, func(t *testing.T) {
+		issuer, hanging := idp.New("http://127.0.0.1"), make(chan struct{})
+		config := serveInMemory(t, issuer.URL, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if issuer.Down.Load() {
+				close(hanging)
+				<-r.Context().Done()
+			}
+			issuer.ServeHTTP(w, r)
+		}))
+		v, old, waiting := trusting(config), issuer.Token("a"), make(chan string)
+		outcome(t, v, old)
+		time.Sleep(time.Millisecond) // simulated time; calls of one instant share a fetch
+		issuer.Down.Store(true)
+		issuer.Rotate()
+		go func() { waiting <- outcome(t, v, issuer.Token("a")) }()
+		<-hanging
+		if known, unknown := outcome(t, v, old), <-waiting; known != "ok" || unknown != CodeUnreachable { // a second fetch would panic
+			t.Errorf("a known key: %s; a new key: %s", known, unknown)
 		}
-		issuer.ServeHTTP(w, r)
-	}))
-	defer server.Close()
-	issuer.URL = server.URL
-	v, old, waiting := trusting(Config{URL: issuer.URL}), issuer.Token("a"), make(chan string)
-	outcome(t, v, old)
-	issuer.Down.Store(true)
-	issuer.Rotate()
-	go func() { waiting <- outcome(t, v, issuer.Token("a")) }()
-	<-hanging
-	if known, unknown := outcome(t, v, old), <-waiting; known != "ok" || unknown != CodeUnreachable { // a second fetch would panic
-		t.Errorf("a known key: %s; a new key: %s", known, unknown)
-	}
+	})
 }
 
 func TestWithdrawnKeysAndForgedTokens(t *testing.T) {

@@ -62,8 +62,8 @@ func peerAddress(id raft.ServerID, addr string) raft.ServerAddress {
 // splitPeer splits a result of peerAddress. It returns empty strings for the
 // address of a node that had no network.
 func splitPeer(a raft.ServerAddress) (id raft.ServerID, addr string) {
-	if i := strings.LastIndexByte(string(a), '@'); i >= 0 {
-		return raft.ServerID(a[:i]), string(a[i+1:])
+	if id, hostPort, found := strings.CutLast(string(a), "@"); found {
+		return raft.ServerID(id), hostPort
 	}
 	return "", ""
 }

@@ -25,10 +25,8 @@ func ServerID(node, disk string) string { return node + "/" + disk[:min(8, len(d
 
 // NodeOf returns the node id that a server id contains.
 func NodeOf(serverID string) string {
-	if i := strings.LastIndexByte(serverID, '/'); i >= 0 {
-		return serverID[:i]
-	}
-	return serverID
+	node, _, _ := strings.CutLast(serverID, "/")
+	return node
 }
 
 // Servers returns raft's members according to this node's log. The latest change

@@ -37,8 +37,8 @@ func Choice(s string, choices []string) (string, error) {
 	}
 	named := slices.DeleteFunc(slices.Clone(choices), func(c string) bool { return c == "" })
 	list := strings.Join(named, ", ")
-	if i := strings.LastIndex(list, ", "); i >= 0 {
-		list = list[:i] + " or " + list[i+2:]
+	if others, last, found := strings.CutLast(list, ", "); found {
+		list = others + " or " + last
 	}
 	return "", errors.New("want " + list)
 }

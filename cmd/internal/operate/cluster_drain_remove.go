@@ -117,8 +117,8 @@ func (c *removeCmd) Run(e *cli.Env) error {
 	}
 	for until := time.Now().Add(removeTimeout); ; {
 		err := c.Change(e, c.JSON, cmd, message)
-		var later admin.NotYet
-		if !errors.As(err, &later) || time.Now().After(until) {
+		later, isEarly := errors.AsType[admin.NotYet](err)
+		if !isEarly || time.Now().After(until) {
 			return err
 		}
 		_ = c.printNews(e, later.Error()) // the removal continues without its output

@@ -101,8 +101,8 @@ var awsReasons = map[string]Reason{
 }
 
 func awsError(err error) error {
-	var answer smithy.APIError
-	if !errors.As(err, &answer) {
+	answer, ok := errors.AsType[smithy.APIError](err)
+	if !ok {
 		return foreign.OfCall(err)
 	}
 	code, message := answer.ErrorCode(), foreign.Quote(answer.ErrorMessage())

@@ -78,7 +78,7 @@ func unavailable(message string) *kinesis.Error {
 
 // Fail logs err and returns AWS's error for it.
 func (c *Call) Fail(err error, s Subject) *kinesis.Error {
-	if refused := new(kms.Error); errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*kms.Error](err); ok {
 		return c.keyFailure(refused, s)
 	}
 	if refusal, ok := errors.AsType[*kinesis.Error](err); ok { // of a reader's account

@@ -84,12 +84,12 @@ func Filtered(m *metadata.View, arn string, created *kinesis.Timestamp) *metadat
 
 // ParseConsumer parses STREAM-ARN/consumer/NAME:SECONDS.
 func ParseConsumer(arn string) (a Stream, ref *pb.ConsumerRef, ok bool) {
-	i := strings.LastIndex(arn, "/consumer/")
-	if i < 0 {
+	streamARN, consumer, ok := strings.CutLast(arn, "/consumer/")
+	if !ok {
 		return a, nil, false
 	}
-	a, ok = ParseStream(arn[:i])
-	name, seconds, found := strings.Cut(arn[i+len("/consumer/"):], ":")
+	a, ok = ParseStream(streamARN)
+	name, seconds, found := strings.Cut(consumer, ":")
 	created, err := strconv.ParseInt(seconds, 10, 64)
 	if !ok || !found || name == "" || err != nil || created <= 0 {
 		return a, nil, false

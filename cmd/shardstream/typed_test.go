@@ -44,7 +44,7 @@ func formsOf(v *kong.Value) (good map[string]string, bad []string) {
 	case zero.CanInt() || zero.CanUint():
 		return map[string]string{"7": "7", "010": "10", "0x10": "16", "1_000": "1000", "1e3": "1000"}, []string{"1.5", "many", "1e30"}
 	case zero.CanFloat():
-		return map[string]string{"0.5": "0.5", "0x10": "16", "1_000": "1000"}, []string{"", "0,5x"}
+		return map[string]string{"0.5": "0.5", "0x10": "16", "1_000": "1000"}, []string{"", "0,5x", "NaN", "Inf", "-infinity", "1e999"}
 	case placeholder == "HOST:PORT", named("listen|brokers"):
 		return map[string]string{":1": ":1", "4567": "127.0.0.1:4567", "http://a:1/": "a:1"}, []string{"a", "a:99999"}
 	case placeholder == "URL", named("endpoint"):

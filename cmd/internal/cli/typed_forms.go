@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"os"
 	"reflect"
@@ -76,7 +77,7 @@ func convertFloat(word string) (string, error) {
 		word = n.String()
 	}
 	word = strings.ReplaceAll(strings.TrimSpace(word), "_", "")
-	if _, err := strconv.ParseFloat(word, 64); err != nil {
+	if n, err := strconv.ParseFloat(word, 64); err != nil || math.IsNaN(n) || math.IsInf(n, 0) {
 		return "", errors.New("want a number such as 100 or 0.5")
 	}
 	return word, nil

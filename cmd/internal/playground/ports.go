@@ -10,7 +10,8 @@ import (
 )
 
 // Free ports come in blocks below the system's ephemeral range, so that no outgoing connection takes the port of a killed node.
-// A playground holds the first port of its block, which keeps other playgrounds out. Its base port is the second one.
+// A playground holds the first port of each block that it uses, which keeps other playgrounds out. Its base port is the second
+// port of its first block. It holds these ports for UDP, because their numbers are even, and a node's only UDP port is odd.
 const (
 	firstBlock = 10_000
 	blockSize  = 64
@@ -40,7 +41,7 @@ func (c *Config) ReservePorts() (release func(), err error) {
 	if c.BasePort == 0 {
 		release, err = c.chooseBlock()
 	} else {
-		release, _ = holdBlockOf(c.BasePort) // whoever has chosen the port may hold its block
+		release, _ = c.holdBlocks() // whoever has chosen the port may hold its block
 		err = c.checkPorts()
 	}
 	if err != nil {
@@ -56,13 +57,30 @@ func (c *Config) ReservePorts() (release func(), err error) {
 func (c *Config) chooseBlock() (release func(), _ error) {
 	for _, block := range rand.Perm(blocks) {
 		c.BasePort = firstBlock + block*blockSize + 1
-		release, isHeld := holdBlockOf(c.BasePort)
-		if isHeld && isFree(address(c.BasePort)) && c.checkPorts() == nil {
+		release, areHeld := c.holdBlocks()
+		if areHeld && isFree(address(c.BasePort)) && c.checkPorts() == nil {
 			return release, nil
 		}
 		release()
 	}
 	return func() {}, errors.New("found no free ports: give a --base-port")
+}
+
+// holdBlocks holds the blocks of the nodes' ports, as far as they are free.
+func (c *Config) holdBlocks() (release func(), areHeld bool) {
+	var releases []func()
+	areHeld = true
+	lastPort := c.BasePort + 10*c.Nodes + 3
+	for first := c.BasePort - 1; first <= lastPort; first += blockSize {
+		release, isHeld := holdBlockOf(first + 1)
+		releases = append(releases, release)
+		areHeld = areHeld && isHeld
+	}
+	return func() {
+		for _, release := range releases {
+			release()
+		}
+	}, areHeld
 }
 
 // holdBlockOf holds the block that a base port begins, if there is such a block and it is free.
@@ -71,7 +89,7 @@ func holdBlockOf(basePort int) (release func(), isHeld bool) {
 	if offset < 0 || offset >= blocks*blockSize || offset%blockSize != 0 {
 		return func() {}, false
 	}
-	l, err := net.Listen("tcp", address(basePort-1))
+	l, err := net.ListenPacket("udp", address(basePort-1))
 	if err != nil {
 		return func() {}, false
 	}

@@ -11,12 +11,12 @@ import (
 // ReservePorts reserves n consecutive loopback ports, at most 63, for TCP and UDP. They are below the
 // ephemeral range, so no outgoing connection takes them while a process restarts.
 //
-// A listener on the first port of each block keeps other callers out, also those in other processes.
+// A UDP socket on the first port of each block keeps other callers out, also those in other processes, and playgrounds.
 func ReservePorts(n int) (first int, release func(), err error) {
 	const lowest, blocks, size = 10_000, 350, 64
 	for _, block := range rand.Perm(blocks) {
 		first = lowest + block*size + 1
-		guard, err := net.Listen("tcp", Loopback(first-1))
+		guard, err := net.ListenPacket("udp", Loopback(first-1))
 		if err != nil {
 			continue
 		}

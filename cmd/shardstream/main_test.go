@@ -26,7 +26,7 @@ const exitOK, exitFailure, exitUsage = 0, 1, 2
 
 // TestMain stands in for the program when 'cluster init' runs its own binary.
 func TestMain(m *testing.M) {
-	if slices.Contains(os.Args, cli.StartupCheckFlag) {
+	if slices.Contains(os.Args, cli.StartupCheckFlag) || slices.Contains(os.Args, "work-guard") {
 		main()
 	}
 	m.Run()

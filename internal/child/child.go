@@ -2,12 +2,15 @@
 package child
 
 import (
+	"bufio"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"runtime"
+	"strconv"
 	"syscall"
+	"time"
 )
 
 // StartGroup starts a program in its own process group, and tells the guard. The same goroutine must
@@ -58,9 +61,14 @@ func tellGuard(input io.Writer, group int, runs bool) { fmt.Fprintln(input, grou
 // of a script would continue while another worker receives their record.
 func Guard(input io.Reader) {
 	groups := map[int]bool{}
-	for {
+	var dirs []string
+	for lines := bufio.NewScanner(input); lines.Scan(); {
+		if dir, err := strconv.Unquote(lines.Text()); err == nil {
+			dirs = append(dirs, dir)
+			continue
+		}
 		group, runs := 0, false
-		if _, err := fmt.Fscanln(input, &group, &runs); err != nil {
+		if _, err := fmt.Sscan(lines.Text(), &group, &runs); err != nil {
 			break
 		}
 		if runs && group > 1 { // to kill, 0 and -1 mean other processes
@@ -71,5 +79,22 @@ func Guard(input io.Reader) {
 	}
 	for group := range groups {
 		_ = syscall.Kill(-group, syscall.SIGKILL) // fails if the group is empty
+	}
+	for _, dir := range dirs {
+		removeDir(dir)
+	}
+}
+
+// RemoveAtEnd tells a guard to remove a directory when its input ends.
+func RemoveAtEnd(guard io.Writer, dir string) { fmt.Fprintln(guard, strconv.Quote(dir)) }
+
+// removeDir retries, because a process that is being killed may still create a file.
+func removeDir(dir string) {
+	const attempts, pause = 10, 100 * time.Millisecond
+	for range attempts {
+		if os.RemoveAll(dir) == nil {
+			return
+		}
+		time.Sleep(pause)
 	}
 }

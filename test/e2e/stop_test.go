@@ -2,10 +2,13 @@ package e2e
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync"
 	"syscall"
@@ -81,5 +84,28 @@ func TestEphemeralLeavesNothing(t *testing.T) {
 	n.Stop(t, syscall.SIGTERM)
 	if _, err := os.Stat(dir); dir == "" || !os.IsNotExist(err) {
 		t.Errorf("%q still exists: %v", dir, err)
+	}
+}
+
+func TestKilledEphemeralLeavesNothing(t *testing.T) {
+	for command, ports := range map[string][]string{
+		"dev":        freePorts,
+		"playground": {"--base-port=0", "--gateway-listen=127.0.0.1:0"},
+	} {
+		t.Run(command, func(t *testing.T) {
+			temporary, ready := filepath.Join(t.TempDir(), "a b\n"), filepath.Join(t.TempDir(), "ready")
+			must(t, os.Mkdir(temporary, 0o700))
+			cmd := exec.Command(program, append([]string{command, "--ephemeral", "--stream=s", "--transition-delay=0", "--ready-file", ready}, ports...)...)
+			cmd.Env = append(os.Environ(), "TMPDIR="+temporary)
+			p := proctest.Start(t, command, filepath.Join(t.TempDir(), "log"), cmd)
+			awaitReadyFile(t, p, ready)
+			p.Kill(t)
+			proctest.Eventually(t, func() error {
+				if left, err := os.ReadDir(temporary); err != nil || len(left) > 0 {
+					return fmt.Errorf("these are left: %v, %v", left, err)
+				}
+				return nil
+			})
+		})
 	}
 }

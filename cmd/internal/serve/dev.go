@@ -149,10 +149,11 @@ func (c *DevCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 		return c.check(e)
 	}
 	if c.Ephemeral {
-		if c.DataDir, err = os.MkdirTemp("", "shardstream-"); err != nil {
-			return fmt.Errorf("can't make a temporary data directory: %w", err)
+		var remove func() error
+		if c.DataDir, remove, err = makeEphemeralDir(e.Log); err != nil {
+			return err
 		}
-		defer func() { err = errors.Join(err, os.RemoveAll(c.DataDir)) }()
+		defer func() { err = errors.Join(err, remove()) }()
 	}
 	grpcListener, err := c.listenGRPC()
 	if err != nil {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -83,10 +82,11 @@ func (c *PlaygroundCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	}
 	defer releasePorts()
 	if c.Ephemeral {
-		if cfg.Dir, err = os.MkdirTemp("", "shardstream-"); err != nil {
-			return fmt.Errorf("can't make a temporary directory: %w", err)
+		var remove func() error
+		if cfg.Dir, remove, err = makeEphemeralDir(e.Log); err != nil {
+			return err
 		}
-		defer func() { err = errors.Join(err, os.RemoveAll(cfg.Dir)) }()
+		defer func() { err = errors.Join(err, remove()) }()
 	}
 	defer ready.remove()
 	cfg.Serving = func() error { return announce(ctx, e, cfg, seeds, ready) }

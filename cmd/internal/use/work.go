@@ -117,7 +117,7 @@ func (c *WorkCmd) Run(e *cli.Env) error {
 	return nil
 }
 
-// WorkGuardCmd is the second process of WorkCmd and serve.PlaygroundCmd.
+// WorkGuardCmd is the process that cleans up after a killed command, such as WorkCmd or serve.PlaygroundCmd.
 type WorkGuardCmd struct{}
 
 func (WorkGuardCmd) Run(e *cli.Env) error {

@@ -1,10 +1,12 @@
 package broker
 
 import (
+	"math"
 	"testing"
 	"time"
 
 	"shardstream/admin/lag"
+	"shardstream/internal/usage"
 	pb "shardstream/proto/shardstream/v1"
 )
 
@@ -51,6 +53,38 @@ func TestBubblePreviewsAndReachOfOldRecords(t *testing.T) {
 		must(c.t, err)
 		if growth := r.Growth[s.Id].GetBytes(); growth >= 0 || uint64(-growth) != r.Bytes[s.Id] {
 			c.t.Errorf("an idle stream with %d bytes grows by %d in a day", r.Bytes[s.Id], growth)
+		}
+	})
+}
+
+// TestBubbleGrowthAcrossASplit keeps a stream's rate, while its records move to shards that other brokers lead.
+func TestBubbleGrowthAcrossASplit(t *testing.T) {
+	t.Parallel()
+	inBubbleCluster(t, 3, func(c *bubbleCluster) {
+		const pause = 2 * time.Second
+		a, began := c.archivedShard(), time.Now()
+		a.add(60, pause)
+		c.reshard(&pb.Reshard{StreamId: a.stream.Id, Kind: pb.ReshardKind_RESHARD_KIND_COUNT, TargetCount: 2})
+		child := uint32(1)
+		if a.leader(child) == a.leader(0) {
+			child++
+		}
+		if a.leader(child) == a.leader(0) {
+			c.t.Fatal("the parent's leader leads both children")
+		}
+		a.shard.number = child
+		a.add(30, pause)
+
+		var stored, growth float64
+		for _, b := range c.brokers() {
+			r, err := b.Data().Stored(c.t.Context(), &pb.StoredRequest{StreamIds: []uint64{a.stream.Id}, Growth: true})
+			must(c.t, err)
+			stored += float64(r.Bytes[a.stream.Id])
+			growth += float64(r.Growth[a.stream.Id].GetBytes())
+		}
+		want := stored / time.Since(began).Seconds() * usage.GrowthPeriod.Seconds()
+		if math.Abs(growth/want-1) > 0.1 {
+			c.t.Errorf("the stream grows by %.0f bytes in a day, want %.0f", growth, want)
 		}
 	})
 }

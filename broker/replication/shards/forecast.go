@@ -31,6 +31,7 @@ type streamGrowth struct {
 	bytes, recent float64 // all, and those of the last rateWindow
 	age           float64 // of the oldest record, in seconds
 	archivedAge   float64 // the same in the archive, if bytes include it
+	ancestorsAge  float64 // an upper bound of the age in the shards' ancestors, whose rates other brokers may add
 	keep          float64 // how long records stay on the disk, in seconds
 	most          float64 // bytes to which a size limit or the archive keeps the stream
 }
@@ -43,7 +44,7 @@ func (g *streamGrowth) add(p recordlog.Period, nowMs int64) {
 }
 
 func (g *streamGrowth) rate() float64 {
-	return g.recent / min(max(g.age, minRateWindow.Seconds()), rateWindow.Seconds())
+	return g.recent / min(max(g.age, g.ancestorsAge, minRateWindow.Seconds()), rateWindow.Seconds())
 }
 
 // sizeIn returns the stream's bytes after some seconds. It assumes that the present records arrived evenly.
@@ -132,6 +133,9 @@ func (h *Host) storedGrowth(state *metadata.State, id uint64) *pb.StoredGrowth {
 		stored += archive.Bytes(shard, log)
 		_, saved := log.Sizes()
 		savings += uint64(max(0, saved))
+		if len(shard.Parents) > 0 {
+			g.ancestorsAge = float64(nowMs-state.Stream(id).CreatedMs) / 1000
+		}
 		if a := shard.Archive; metadata.ArchivedEnd(shard) > a.GetStart() {
 			g.archivedAge = max(g.archivedAge, float64(nowMs-a.FirstMs)/1000)
 		}

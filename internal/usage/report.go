@@ -23,7 +23,8 @@ type Row struct {
 	WrittenBytes uint64 `json:"writtenBytes"`
 	ReadBytes    uint64 `json:"readBytes"`
 	// GrowthBytes is the change of StoredBytes that the current rates, retention periods and size limits lead to.
-	GrowthBytes int64 `json:"growthBytes"`
+	// It is nil if it is unknown, and in a row with only traffic. Copies of a row share the value, so it never changes.
+	GrowthBytes *int64 `json:"growthBytes,omitempty"`
 }
 
 // Add adds the bytes of another row.
@@ -31,5 +32,9 @@ func (r *Row) Add(other Row) {
 	r.StoredBytes += other.StoredBytes
 	r.WrittenBytes += other.WrittenBytes
 	r.ReadBytes += other.ReadBytes
-	r.GrowthBytes += other.GrowthBytes
+	if r.GrowthBytes == nil {
+		r.GrowthBytes = other.GrowthBytes
+	} else if other.GrowthBytes != nil {
+		r.GrowthBytes = new(*r.GrowthBytes + *other.GrowthBytes)
+	}
 }

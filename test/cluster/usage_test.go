@@ -108,3 +108,33 @@ func TestUsageCoversAllGatewaysAndOutlastsRestarts(t *testing.T) {
 		t.Errorf("without a quorum, got %v", err)
 	}
 }
+
+// TestPreviousReleaseGivesNoFalseZeros asks for figures that the previous release does not measure.
+func TestPreviousReleaseGivesNoFalseZeros(t *testing.T) {
+	before := previousRelease(t)
+	t.Parallel()
+	c := startClusterFrom(t, before, 3, nil, append([]string{"--allow-faults"}, patientGateway...)...)
+	newer, newerEndpoint := c.startGateway(t, "newer-gateway", program, patientGateway...)
+	newer.AwaitReady(t)
+	c.createStream(t, stream, 1)
+	_, err := c.client().PutRecord(t.Context(), &kinesis.PutRecordInput{StreamName: new(stream), PartitionKey: new("k"), Data: []byte("x")})
+	must(t, err)
+	operator := &harness.Cluster{Program: program, Env: proctest.ClientEnv("test", "test")}
+	run := func(endpoint string, args ...string) string {
+		out, err := operator.Run(t.Context(), append(args, "--endpoint", endpoint)...)
+		must(t, err)
+		return strings.TrimSpace(out)
+	}
+	for gateway, endpoint := range map[string]string{"older": c.endpoint, "newer": newerEndpoint} {
+		if out := run(endpoint, "usage"); !strings.HasSuffix(out, " -") {
+			t.Errorf("the %s gateway can't know the growth, but the table is:\n%s", gateway, out)
+		}
+		if out := run(endpoint, "usage", "--json"); strings.Contains(out, "growthBytes") {
+			t.Errorf("the %s gateway can't know the growth, but the JSON is:\n%s", gateway, out)
+		}
+	}
+	run(c.endpoint, "fault", "throttle", stream)
+	if out := run(c.endpoint, "fault", "list"); !strings.HasSuffix(out, " -") {
+		t.Errorf("the older gateway counts no calls, but the table is:\n%s", out)
+	}
+}

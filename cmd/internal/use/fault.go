@@ -147,7 +147,11 @@ func (c *faultListCmd) Run(e *cli.Env) error {
 			fmt.Fprintln(table, "ID\tFAULT\tENDS\tCALLS")
 		}
 		for _, f := range all {
-			fmt.Fprintf(table, "%d\t%s\t%s\t%d\n", f.ID, f.Text, faultEnd(f, status.AtMs), f.Calls)
+			calls := fmt.Sprint(f.Calls)
+			if status.Ended == nil { // a gateway that keeps no ended faults counts no calls either
+				calls = "-"
+			}
+			fmt.Fprintf(table, "%d\t%s\t%s\t%s\n", f.ID, f.Text, faultEnd(f, status.AtMs), calls)
 		}
 	})
 }

@@ -53,9 +53,15 @@ func (c *UsageCmd) Run(e *cli.Env) error {
 }
 
 func usageCells(r usage.Row) string {
-	growth := "+" + text.Bytes(r.GrowthBytes)
-	if r.GrowthBytes < 0 {
-		growth = "-" + text.Bytes(-r.GrowthBytes)
+	return text.Bytes(r.StoredBytes) + "\t" + text.Bytes(r.WrittenBytes) + "\t" + text.Bytes(r.ReadBytes) + "\t" + growthCell(r.GrowthBytes)
+}
+
+func growthCell(bytes *int64) string {
+	switch {
+	case bytes == nil:
+		return "-"
+	case *bytes < 0:
+		return "-" + text.Bytes(-*bytes)
 	}
-	return text.Bytes(r.StoredBytes) + "\t" + text.Bytes(r.WrittenBytes) + "\t" + text.Bytes(r.ReadBytes) + "\t" + growth
+	return "+" + text.Bytes(*bytes)
 }

@@ -41,8 +41,10 @@ func (m *Meter) storedRows(ctx context.Context, withGrowth bool) (rows []usage.R
 	rows = make([]usage.Row, len(ids))
 	for i, id := range ids {
 		v, stored := view.Stream(id), sum.Bytes[id]
-		growth := growthWithin(metadata.SizeLimit(v.Stream), stored, sum.Growth[id])
-		rows[i] = usage.Row{Tenant: m.ownerOf(v.Name), Stream: v.Name, StoredBytes: stored, GrowthBytes: growth}
+		rows[i] = usage.Row{Tenant: m.ownerOf(v.Name), Stream: v.Name, StoredBytes: stored}
+		if sum.Growth != nil {
+			rows[i].GrowthBytes = new(growthWithin(metadata.SizeLimit(v.Stream), stored, sum.Growth[id]))
+		}
 	}
 	return rows, problem
 }

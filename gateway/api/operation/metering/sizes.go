@@ -23,7 +23,7 @@ func (s *Sizes) Measure(ctx context.Context, l *leaders.Client, m *metadata.View
 	return sum.GetBytes(), err
 }
 
-// measure returns the sum of the brokers' responses.
+// measure returns the sum of the brokers' responses. Its Growth is nil if a broker has reported bytes without their growth.
 func (s *Sizes) measure(ctx context.Context, l *leaders.Client, m *metadata.View, request *pb.StoredRequest) (*pb.StoredResponse, error) {
 	if len(request.StreamIds) == 0 {
 		return nil, nil
@@ -34,15 +34,22 @@ func (s *Sizes) measure(ctx context.Context, l *leaders.Client, m *metadata.View
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sum := &pb.StoredResponse{Bytes: make(map[uint64]uint64), Growth: make(map[uint64]*pb.StoredGrowth)}
+	lacksGrowth := false
 	for _, node := range Serving(m) {
 		responses[node] = cmp.Or(responses[node], s.byNode[node])
 		for id, n := range responses[node].GetBytes() {
 			sum.Bytes[id] += n
+			if n > 0 && responses[node].Growth[id] == nil {
+				lacksGrowth = true
+			}
 		}
 		for id, g := range responses[node].GetGrowth() {
 			others := sum.Growth[id]
 			sum.Growth[id] = &pb.StoredGrowth{Bytes: others.GetBytes() + g.Bytes, BlockSavings: others.GetBlockSavings() + g.BlockSavings}
 		}
+	}
+	if lacksGrowth {
+		sum.Growth = nil
 	}
 	s.byNode = responses
 	return sum, err

@@ -34,7 +34,7 @@ interface Row {
   streams?: number;
   storedBytes: number;
   storedQuota?: number;
-  growthBytes: number;
+  growthBytes?: number;
   writtenBytes: number;
   readBytes: number;
   writeBytesPerSecond?: number;
@@ -54,8 +54,10 @@ interface Overview {
 const noTenant = "(none)";
 const tenantOf = (row: Row) => row.tenant || noTenant;
 
-const formatGrowth = (bytes: number) =>
-  bytes ? (bytes > 0 ? "+" : "−") + formatBytes(Math.abs(bytes)) : "0 B";
+function formatGrowth(bytes?: number) {
+  if (bytes === undefined) return "–";
+  return bytes ? (bytes > 0 ? "+" : "−") + formatBytes(Math.abs(bytes)) : "0 B";
+}
 
 export function OverviewPage() {
   const poll = usePoll<Overview>("overview", (data) => listPauseMs(data?.streams.length));
@@ -121,7 +123,12 @@ function figureColumns({ total, windowMs }: Overview): Column<Row>[] {
       sortBy: (row) => row.storedBytes,
       cell: (row) => <Stored row={row} total={total} />,
     },
-    { ...figure("Growth in 24 h", (row) => row.growthBytes, formatGrowth), wideOnly: false },
+    {
+      title: "Growth in 24 h",
+      numeric: true,
+      sortBy: (row) => row.growthBytes ?? 0,
+      cell: (row) => formatGrowth(row.growthBytes),
+    },
     figure("Write rate", (row) => row.writeBytesPerSecond, formatRate),
     figure("Read rate", (row) => row.readBytesPerSecond, formatRate),
     figure("Written", (row) => row.writtenBytes, formatBytes),

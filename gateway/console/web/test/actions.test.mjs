@@ -16,14 +16,18 @@ test("the forms of a protected stream refuse what deletes records, and offer to 
   const server = await startDev(t, "--stream=orders:1");
   const page = await server.open("#/streams/orders/settings");
   await press(page, "Protect from deletion");
-  await page.getByText("so do a trim, a shorter retention and a lower size limit").waitFor();
+  await t.test("the explanation", () =>
+    page.getByText("so do a trim, a shorter retention and a lower size limit").waitFor(),
+  );
   await press(page, "Protect");
   await page.getByText("Nobody can delete this stream").waitFor();
   await press(page, "Change retention");
   const dialog = page.getByRole("dialog", { name: "Change retention" });
   await dialog.getByLabel("Retention").fill("12");
-  await dialog.getByText("A protected stream can't get a shorter retention.").waitFor();
-  assert.ok(await button(dialog, "Save").isDisabled());
+  await t.test("no Save", async () => {
+    await dialog.getByText("A protected stream can't get a shorter retention.").waitFor();
+    assert.ok(await button(dialog, "Save").isDisabled());
+  });
   await press(dialog, "Remove protection");
   await press(page, "Remove");
   await dialog.getByText("This deletes no record now.").waitFor();
@@ -95,7 +99,7 @@ test("a double click does not stop a restore, and a stopped restore says so", as
   await press(page, "Restore all");
   await press(page, "Stop");
   gate.resolve();
-  await page.getByText("You stopped the restore.").waitFor();
+  await t.test("stopped", () => page.getByText("You stopped the restore.").waitFor());
 
   gate = Promise.withResolvers();
   await button(page, "Restore all").click();
@@ -202,7 +206,8 @@ test("a malformed access key gets an explanation", async (t) => {
     await page.getByLabel("Access key").fill(key);
     await page.getByLabel("Secret key").fill("s");
     await page.keyboard.press("Enter");
-    assert.match(await page.getByRole("alert").innerText(), /An access key has only letters/);
+    const alert = await page.getByRole("alert").innerText();
+    await t.test(key, () => assert.match(alert, /An access key has only letters/));
   }
 });
 
@@ -213,7 +218,7 @@ test("a channel's page redelivers its dead letters", async (t) => {
   await putRecords(server, "orders", [["k", "no JSON"]]);
   await until(async () => (await server.api("consumers")).channels[0].troubles);
   const page = await server.open("#/channels/raw");
-  await page.getByText("choose Redeliver").waitFor();
+  await t.test("the advice", () => page.getByText("choose Redeliver").waitFor());
   await press(page, "Redeliver the dead letters of raw");
   await press(page, "Redeliver");
   await page.getByText("0 delivered, 1 failed again").waitFor();

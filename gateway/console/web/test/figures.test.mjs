@@ -115,8 +115,8 @@ test("a merged shard is selected, and measured before it shows a load", async (t
   await page.route("**/orders/load", (route) => route.fulfill({ json }));
   await press(page, "Merge with shard 1…");
   await press(page, "Merge shards");
-  await page.getByText("Measuring the load of 1 new shard").waitFor();
-  await page.getByRole("heading", { name: "Shard 2", exact: true }).waitFor();
+  await t.test("measuring", () => page.getByText("Measuring the load of 1 new shard").waitFor());
+  await t.test("selected", () => page.getByRole("heading", { name: "Shard 2", exact: true }).waitFor());
   await page.unrouteAll({ behavior: "wait" });
   await putRecords(server, "orders", batch(500, 10, uniform(0)));
   await page.getByText(/Shard 2 is the busiest, at .* in the last [\d.]+ s/).waitFor();

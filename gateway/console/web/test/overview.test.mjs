@@ -80,14 +80,16 @@ test("the list sorts all streams by size, traffic and lag, and the keyboard reac
   await server.kinesis("CreateQueue", { QueueName: "jobs", StreamConfigurationList: [source] });
   await fill(server, "s39", 500);
   const sort = (name) => table(page, "Streams").getByRole("button", { name, exact: true }).click();
-  await sort("Size");
-  await firstRow(page, "Streams", "s39");
-  await page.getByText("All streams have 3 records and 500 KiB.").waitFor();
-  await sort("Largest lag");
-  await firstRow(page, "Streams", "s37");
-  await putRecords(server, "s38", Array(500).fill(["k", "x"]));
-  await sort("Put rate");
-  await firstRow(page, "Streams", "s38");
+  await t.test("sorting", async () => {
+    await sort("Size");
+    await firstRow(page, "Streams", "s39");
+    await page.getByText("All streams have 3 records and 500 KiB.").waitFor();
+    await sort("Largest lag");
+    await firstRow(page, "Streams", "s37");
+    await putRecords(server, "s38", Array(500).fill(["k", "x"]));
+    await sort("Put rate");
+    await firstRow(page, "Streams", "s38");
+  });
 
   await page.getByLabel("Filter streams").focus();
   for (const key of ["Tab", "Enter", "Tab", "Enter"]) await page.keyboard.press(key);
@@ -133,7 +135,8 @@ test("a stream states its reach, and that its size limit is deleting records", a
 });
 
 test("an application that a size limit threatens needs attention on each page", async (t) => {
-  const server = await startDev(t, "--stream=orders:1");
+  const broker = `127.0.0.1:${await freePorts(1)}`;
+  const server = await startDev(t, "--stream=orders:1", "--grpc-listen", broker);
   await server.api("streams/orders/max-size", { maxBytes: 4 << 20 }, "PUT");
   await server.createLeaseTable("billing");
   const { Records } = await fill(server, "orders", 1);
@@ -141,8 +144,29 @@ test("an application that a size limit threatens needs attention on each page", 
   for (let i = 0; i < 4; i++) await fill(server, "orders", 850);
   const page = await server.open("#/");
   const problems = page.getByRole("region", { name: "Needs attention" });
-  await problems.getByRole("link", { name: "billing of stream orders is about to lose records" }).click();
-  await page.getByRole("navigation").getByText("Attention").waitFor();
-  await page.getByRole("region", { name: "Recent lag" }).waitFor();
-  assert.doesNotMatch(await page.locator("main").innerText(), /expires in about 2\d h/);
+  await t.test("the home page", () =>
+    problems.getByRole("link", { name: "billing of stream orders is about to lose records" }).click(),
+  );
+  await t.test("the consumer's page", async () => {
+    await page.evaluate(() => location.assign("#/consumers?name=billing&kind=kcl&stream=orders"));
+    await page.getByRole("region", { name: "Recent lag" }).waitFor();
+    assert.doesNotMatch(await page.locator("main").innerText(), /expires in about 2\d h/);
+    await page.getByRole("navigation").getByText("Attention").waitFor();
+  });
+  await t.test("the command", () =>
+    assert.rejects(run("cluster", "status", "--consumers", "--broker", broker), {
+      stdout: /billing.* is about to lose records/,
+    }),
+  );
+});
+
+test("the overview shows no growth that the brokers have not reported", async (t) => {
+  const server = await startDev(t, "--stream=orders:1");
+  const overview = JSON.stringify(await server.api("overview"));
+  const json = JSON.parse(overview, (name, value) => (name === "growthBytes" ? undefined : value));
+  const page = await server.open("#/");
+  await page.route("**/api/overview", (route) => route.fulfill({ json }));
+  await page.getByRole("link", { name: "Overview" }).click();
+  await firstRow(page, "Streams", /^orders\s*0 B–/);
+  assert.match(await page.locator(".stats").innerText(), /Growth\s+–/);
 });

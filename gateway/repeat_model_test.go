@@ -119,7 +119,13 @@ func (l *modelLog) Read(from, limit stream.Offset, _ int) (found []stream.Batch,
 	return found, nil
 }
 
-func (l *modelLog) Epoch() stream.Epoch                   { return 0 }
+func (l *modelLog) Epoch() stream.Epoch {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.epoch
+}
+
+func (l *modelLog) EpochOf(stream.Offset) stream.Epoch    { return 0 }
 func (l *modelLog) Start() stream.Offset                  { return 0 }
 func (l *modelLog) HW() stream.Offset                     { return l.DurableEnd() }
 func (l *modelLog) SetHW(stream.Offset)                   {}

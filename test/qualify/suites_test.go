@@ -19,7 +19,7 @@ func TestOmissions(t *testing.T) {
 		{"ci", summary + "make test\n  indented\n", true},
 		{"ci", summary + "  needs root for network namespaces\n      test/faults/chaos.TestB\n", false},
 		{"ci", summary + "  boto3 is missing (make test installs it, and needs python3 and node for that)\n", false},
-		{"ci", done + "  ﹣ pages (0.1ms) # `make test-long` runs it\n", true},
+		{"ci", done + "  ﹣ pages (0.1ms) # make test-long runs it\n", true},
 		{"ci", done + "﹣ mocks (0.1ms) # needs a network with only loopback\n", false},
 		{"ci", done + "ok 7 - mocks # SKIP needs a network with only loopback\n", false},
 		{"ci", done + "=== 3 passed, 1 skipped in 9.10s ===\n", false},

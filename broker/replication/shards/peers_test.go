@@ -183,6 +183,9 @@ func (oldLog) Start() stream.Offset      { return 0 }
 func (oldLog) End() stream.Offset        { return 20_000 }
 func (oldLog) LastArrival() int64        { return 0 }
 func (oldLog) DurableEnd() stream.Offset { return 20_000 }
+
+func (oldLog) EpochOf(end stream.Offset) stream.Epoch { return stream.Epoch(end) }
+
 func (oldLog) EpochTable() []recordlog.EpochStart {
 	table := make([]recordlog.EpochStart, 20_000)
 	for i := range table {
@@ -237,9 +240,15 @@ func TestAnswersKeepToTheSizeOfAMessage(t *testing.T) {
 }
 
 // busyLog is the log of a leader.
-type busyLog struct{ oldLog }
+type busyLog struct {
+	oldLog
+	adopted stream.Epoch
+}
 
-func (busyLog) Adopt(_ stream.Epoch, done func(error)) error {
+func (l *busyLog) Epoch() stream.Epoch { return max(l.oldLog.Epoch(), l.adopted) }
+
+func (l *busyLog) Adopt(epoch stream.Epoch, done func(error)) error {
+	l.adopted = epoch
 	go done(nil)
 	return nil
 }
@@ -307,7 +316,7 @@ func TestBusyStreamPings_I12(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := newEnv("n1", 1, link.NewClock(), nil, slog.New(slog.DiscardHandler))
 		e.peers = newPeers(t.Context(), "n1", "c", 1, &Host{}, nil, e.Elapsed, 1, e.logger)
-		r := replica.New(stream.ReplicaKey{Shard: stream.ShardID{Stream: 1}, Replica: 1}, "n1", 1, busyLog{}, e, &replica.DedupBudget{})
+		r := replica.New(stream.ReplicaKey{Shard: stream.ShardID{Stream: 1}, Replica: 1}, "n1", 1, &busyLog{}, e, &replica.DedupBudget{})
 		r.SetView(replica.View{
 			Version: 1, Epoch: 20_001, Leader: 1, MinInSync: 2, InSync: []stream.ReplicaID{1, 2},
 			Members: []replica.Member{{ID: 1, Node: "n1", Eligible: true}, {ID: 2, Node: "n2", Eligible: true}},

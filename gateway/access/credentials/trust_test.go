@@ -2,6 +2,7 @@ package credentials
 
 import (
 	"fmt"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -97,7 +98,8 @@ func TestCutOffClaimsAdmitNobodyNew(t *testing.T) {
 
 func TestKubernetesAudienceIsOneValue(t *testing.T) {
 	s, err := Settings{KubernetesAudience: "a,b"}.Parse([]byte("keys: []"))
-	if err != nil || fmt.Sprint(s.Issuers) != "[{"+issuer.OwnCluster+" [a,b]  }]" {
+	want := []issuer.Config{{URL: issuer.OwnCluster, Audiences: []string{"a,b"}}}
+	if err != nil || !reflect.DeepEqual(s.Issuers, want) {
 		t.Errorf("%v, %v", s, err)
 	}
 }

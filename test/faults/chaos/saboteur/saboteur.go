@@ -109,7 +109,7 @@ func All() []Saboteur {
 		}, []string{"rot-live", "rot"}},
 		{mutants.Mutant{
 			Name: "no-directory-sync", Rule: "a file's name is durable before its content counts",
-			Edits: []mutants.Edit{{"internal/durable/durable.go", "return errors.Join(d.Sync(), d.Close())", "return d.Close()"}},
+			Edits: []mutants.Edit{{"internal/durable/durable.go", "func SyncDir(dir string) error {", "func SyncDir(dir string) error {\nreturn nil"}},
 		}, []string{"power-all", "power-torn"}},
 		{mutants.Mutant{
 			Name: "long-read-lease", Rule: "a leader stops answering reads before another one can lead (I12)",

@@ -3,6 +3,7 @@
 package broker
 
 import (
+	"crypto/rand"
 	"errors"
 	"io/fs"
 	"os"
@@ -54,7 +55,12 @@ func setRetention(s *pb.Stream, hours uint32, increase bool) *pb.Command {
 // TestFullDiskIsCurable_I30 keeps the slow shards of two streams in the same shared files.
 func TestFullDiskIsCurable_I30(t *testing.T) {
 	const shards, rounds = 60, 30
-	record := strings.Repeat("x", 4000)
+	// The broker could compress other records before the disk fills, and their deletion would then free too little.
+	record := func() string {
+		data := make([]byte, 4000)
+		rand.Read(data)
+		return string(data)
+	}
 	for _, cure := range []string{"deletion", "purge", "retention"} {
 		t.Run(cure, func(t *testing.T) {
 			dir := t.TempDir()
@@ -77,8 +83,8 @@ func TestFullDiskIsCurable_I30(t *testing.T) {
 				propose(t, b, setRetention(keep, 48, true))
 				propose(t, b, setRetention(drop, 48, true))
 				for i := range uint32(shards * rounds) {
-					put(t, b, keep, i%shards, record)
-					put(t, b, drop, i%shards, record)
+					put(t, b, keep, i%shards, record())
+					put(t, b, drop, i%shards, record())
 				}
 				restartAndRead := func(fill func()) {
 					closeBroker(t, b)
@@ -102,7 +108,7 @@ func TestFullDiskIsCurable_I30(t *testing.T) {
 				}
 				time.Sleep(70 * time.Second)
 				fill()
-				if r := put(t, b, keep, 0, record); stream.Kind(r.Error) != stream.DiskFull || !reportsFullDisk(t, b) {
+				if r := put(t, b, keep, 0, record()); stream.Kind(r.Error) != stream.DiskFull || !reportsFullDisk(t, b) {
 					t.Fatalf("before the cure, a put gets %v; finding: %v", r, reportsFullDisk(t, b))
 				}
 				propose(t, b, map[string]*pb.Command{
@@ -118,7 +124,7 @@ func TestFullDiskIsCurable_I30(t *testing.T) {
 					t.Errorf("the ballast is not whole again: %v, %v", info, err)
 				}
 				restartAndRead(func() {})
-				if r := put(t, b, keep, 0, record); r.Error != 0 {
+				if r := put(t, b, keep, 0, record()); r.Error != 0 {
 					t.Errorf("after the cure, a put gets %v", r)
 				}
 			})

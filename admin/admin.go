@@ -42,9 +42,12 @@ func Dial(tls *mtls.Identity, address string, silence time.Duration) (*grpc.Clie
 // DialForRecords is like DialTarget, with buffers and windows for large messages. Their calls should have no deadline,
 // because a slow link can take any time.
 func DialForRecords(tls *mtls.Identity, to rpc.Target, silence time.Duration) (*grpc.ClientConn, error) {
-	// gRPC's automatic windows begin at 64 KiB, and measure the connection with a ping for each small response.
-	// The caller acknowledges each quarter of connWindow. If that takes long, the broker sends a ping, and closes the
-	// connection unless the ping passes the link's queue in time.
+	// The flow-control windows are fixed, because gRPC's automatic windows begin at 64 KiB, and measure the connection with a
+	// ping for each small response.
+	//
+	// connWindow is small for the sake of slow links. The caller acknowledges each quarter of it, and sends little else. If a
+	// quarter takes long to arrive, the broker sends a keepalive ping, which queues behind the records on the link. The broker
+	// closes the connection unless it gets the reply in time.
 	const streamWindow, connWindow = 4 << 20, 2 << 20
 	return DialTarget(tls, to, silence, rpc.DialOptions(grpc.WithInitialWindowSize(streamWindow), grpc.WithInitialConnWindowSize(connWindow))...)
 }
@@ -69,6 +72,8 @@ func dialWith(connect mtls.DialFunc, tls *mtls.Identity, to rpc.Target, silence 
 	return rpc.NewClient(to, append(options, more...)...)
 }
 
+// noSilenceConn is a connection whose reads fail if the broker sends nothing for too long. It also counts the transferred bytes
+// for the connection's defaultDeadline.
 type noSilenceConn struct {
 	net.Conn
 	limit, later time.Duration // timeouts of the next read, and of the reads after it
@@ -85,7 +90,8 @@ func (c *noSilenceConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Write counts a large request as progress, because a broker sends nothing while it receives one.
+// Write counts a large request as progress, because a broker sends nothing while it receives one. Small writes, such as replies
+// to pings, do not count.
 func (c *noSilenceConn) Write(p []byte) (int, error) {
 	const largeWrite = 4 << 10
 	n, err := c.Conn.Write(p)
@@ -113,7 +119,8 @@ func BrokerError(address string, err error) error {
 // Denied reports whether a broker has refused a call because of the caller's certificate.
 func Denied(err error) bool { return status.Code(err) == codes.PermissionDenied }
 
-// ReasonOf returns the useful part of a gRPC error.
+// ReasonOf returns the useful part of a gRPC error. It replaces the usual connection errors with their likely cause, but keeps
+// the text of a failed TLS handshake. From other errors, it removes gRPC's prefixes and quoting.
 func ReasonOf(err error) string {
 	s, ok := status.FromError(err)
 	if !ok {

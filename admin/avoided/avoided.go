@@ -19,7 +19,9 @@ const maxLagBytes = 4 << 20
 // even a required replica after 2 s.
 const syncLimit = time.Second
 
-// A Set has the IDs of the followers that their leaders report as caught up, and as slow or barred. A nil Set is empty.
+// A Set has the replica IDs of the followers that are caught up, but avoided. A leader avoids a follower if the follower's broker
+// is far slower than its peers, or if the follower is barred: kept out of the in-sync set for a while after a stall. A nil Set is
+// empty.
 type Set map[uint64]bool
 
 // Statuses has the status reports of brokers by node ID. A broker that has not responded is absent or nil.

@@ -43,8 +43,9 @@ func (x *examiner) acknowledge() {
 	}
 }
 
-// secondCopy returns the remedy for an offline shard whose next leader must compare its log with
-// another member's (I2). sound names the nodes of the undamaged members.
+// secondCopy returns the remedy for an offline shard with a spare. Any one member may lack committed records, so the next leader
+// must compare its log with those of shard.Spare other members (I2). An election therefore needs shard.Spare+1 running members.
+// sound names the brokers of the intact members.
 func (x *examiner) secondCopy(shard *pb.Shard, sound []string) string {
 	down := slices.DeleteFunc(slices.Clone(sound), func(node string) bool { return x.live[node] })
 	switch missing := int(shard.Spare) + 1 - (len(sound) - len(down)); {

@@ -34,6 +34,8 @@ func (x *examiner) archiveReaders(name string, s *pb.ArchiveStatus) {
 	}
 }
 
+// archive reports one broker's failed reads of the archive, and its other failures or delays. A Problem that equals the
+// ReadProblem gets no second finding.
 func (x *examiner) archive(name string, s *pb.ArchiveStatus) {
 	if s.GetReadProblem() != "" {
 		x.find(Critical, "repair the bucket, or restore the object; only if it is permanently lost: shardstream archive give-up",
@@ -89,8 +91,8 @@ func (v *View) archiveLocations() (locations []string, nodes map[string][]string
 	return locations, nodes
 }
 
-// archiveLocation returns the location that most brokers report. If none reports a location, the
-// metadata has the only hint.
+// archiveLocation returns the location that most brokers report. If no broker reports one, it returns the location in the
+// metadata, or "".
 func (v *View) archiveLocation() string {
 	if locations, _ := v.archiveLocations(); len(locations) > 0 {
 		return locations[0]
@@ -101,7 +103,8 @@ func (v *View) archiveLocation() string {
 	return ""
 }
 
-// earlierChunks returns the directories of earlier clusters that some shard still needs, sorted.
+// earlierChunks returns the sorted directories of the archive that an earlier cluster has written, and that some shard still
+// needs. A successor has a new cluster ID, but keeps reading the chunks under the previous ID.
 func (v *View) earlierChunks() []string {
 	dirs := make(map[string]bool)
 	for s := range v.Meta.All {

@@ -28,7 +28,9 @@ func IsAvoided(v *View, node string) (found bool) {
 	return found
 }
 
-// awaitsJoin reports whether a shard's puts need a broker in maintenance until another replica has joined the in-sync set.
+// awaitsJoin reports whether a shard needs the broker node, which is in maintenance, to reach its minimum of in-sync replicas,
+// and whether other replicas can still join the in-sync set to take its place. Only then is a wait useful. No replica can join a
+// shard with a hole, which is a range of records that an operator has given up, because followers can't copy a hole.
 func (v *View) awaitsJoin(shard *pb.Shard, node string) bool {
 	leader := v.Nodes[metadata.LeaderNode(shard)]
 	if leader == nil || v.Meta.HasHole(shard) {

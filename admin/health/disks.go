@@ -85,7 +85,7 @@ func sumDisks(nodes []NodeStatus) (sum Disks) {
 
 func (d *DiskUsage) space() placement.Disk { return placement.Disk{Capacity: d.Capacity, Used: d.Used} }
 
-// hasCapacity reports whether the broker would accept puts without any replica. It reports at least 1 byte.
+// hasCapacity reports whether the disk has any room for replicas. A broker without room reports a Capacity of 1 byte, not 0.
 func (d *DiskUsage) hasCapacity() bool { return d.Capacity > 1 }
 
 // Percent returns the share of the capacity that some bytes take, at most 100.
@@ -153,7 +153,8 @@ func Shortages(v *View) []string {
 	return all
 }
 
-// disks warns in advance. Its findings are only notes, because the cluster still serves, and a rolling restart waits for a healthy one.
+// disks reports the disks that will soon lack space. Its findings are only notes, because the cluster still serves, and a rolling
+// restart waits for a healthy cluster. A disk that is already full has a critical finding from examiner.nodes.
 func (x *examiner) disks() {
 	for _, b := range x.v.Meta.Brokers {
 		switch d := x.v.Disk(b.NodeId); {

@@ -80,6 +80,8 @@ type CatchUp struct {
 	Total     uint64 `json:"totalBytes"`
 }
 
+// Examine runs all checks on a view, after AskNodes. The order of the checks is the order of the findings within a severity. The
+// check raft must come before the checks that read examiner.noQuorum.
 func Examine(v *View) *Report {
 	x := &examiner{v: v, h: &Report{}, answers: make(map[string]bool), live: v.Live(), troubles: make(map[Consumer]int)}
 	for _, b := range v.Meta.Brokers {
@@ -154,6 +156,7 @@ func (x *examiner) noteTopic(topic, do, what string, args ...any) {
 	x.h.Findings = append(x.h.Findings, Finding{Severity: Note, What: fmt.Sprintf(what, args...), Do: do, Topic: topic})
 }
 
+// someOf returns the words for any n of the named brokers, such as "2 of: a, b, c".
 func someOf(n int, names []string) string {
 	switch {
 	case len(names) == 0:

@@ -53,8 +53,9 @@ func (v *View) gatewaysWithFaulty(flag string) (names []string) {
 	return names
 }
 
-// groupGatewaysBy describes each version of a file by the gateways that use it. Only the digests from one broker are
-// comparable, so the result comes from the broker that sees the most versions.
+// groupGatewaysBy describes each version of a flag's file by the gateways that use it. Each broker computes the files' digests
+// with a random key of its own, so only the digests from one broker are comparable. The result comes from the broker that sees
+// the most versions.
 func (v *View) groupGatewaysBy(flag string) (groups []string) {
 	type version struct {
 		digest string

@@ -10,7 +10,8 @@ import (
 	"shardstream/stream"
 )
 
-// LastCopy is a copy with acknowledged records that its shard has lost (I29).
+// LastCopy is a copy on a broker's disk with acknowledged records that the shard's current log lacks, so that readers do not get
+// them. The broker keeps the copy until an operator releases it (I29).
 type LastCopy struct {
 	Stream  string `json:"stream"`
 	Shard   string `json:"shard"`
@@ -89,7 +90,8 @@ func (x *examiner) lackingLeaders() {
 	}
 }
 
-// alarms names the brokers whose copies have lacked records. Other findings report what is still missing.
+// alarms reports the brokers whose copy of a shard has recently lacked records that it must have. These findings are only notes,
+// because lastCopies and lackingLeaders report the records that are still missing.
 func (x *examiner) alarms() {
 	alarms := make(map[string]*pb.Alarm)
 	for _, n := range sorted(x.v.Nodes) {

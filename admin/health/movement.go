@@ -15,7 +15,8 @@ import (
 	"shardstream/stream"
 )
 
-// Movement is what a drain, a rebalance or the move to groups still has to do.
+// Movement is what a drain, a rebalance or the move to groups still has to do. A group is a fixed set of placement.GroupSize
+// brokers. Puts are cheaper if each shard has its replicas on exactly the brokers of one group.
 type Movement struct {
 	Done     bool     `json:"done"`
 	Replicas int      `json:"replicasLeft"`
@@ -29,6 +30,9 @@ type Movement struct {
 }
 
 // Drain returns what the drain of a broker still has to move.
+//
+// For each shard on the broker, Bytes counts the rest of the copy that is under way. If no copy has begun, it counts the whole
+// shard, unless the shard already has enough complete replicas without this broker.
 func Drain(v *View, node string) Movement {
 	m := Movement{Seconds: -1, Blocked: []string{}}
 	leaders, avoided := v.Leaders(), v.avoidedReplicas()
@@ -127,8 +131,8 @@ func (m *Movement) addCopies(v *View, shard *pb.Shard, leader *pb.ReplicaStatus,
 	}
 }
 
-// Regroup estimates what must be copied until all shards that take records are in groups. A shard may go
-// to a farther group than the nearest one, so the figures are the least.
+// Regroup estimates what must be copied until all shards that take records are in groups. It assumes that each shard goes to the
+// group that already has most of its replicas. The controller may choose another group, so the figures are lower bounds.
 func Regroup(v *View) Movement {
 	m := Movement{Seconds: -1, Blocked: []string{}}
 	groups, leaders, avoided := metadata.Groups(v.Meta.Cluster), v.Leaders(), v.avoidedReplicas()

@@ -41,7 +41,8 @@ func (v *View) OlderGateways(level uint32) []OlderProgram {
 	}
 	older := []OlderProgram{}
 	for has, names := range addresses {
-		// A report outlasts its gateway by some seconds, so the watches decide if all are known.
+		// A metadata watch ends with its gateway, but has only an address. A report has the gateway's name, but outlasts the
+		// gateway by some seconds. So the names replace the addresses only if there are equally many of both.
 		if reported := v.gatewayNames(metadata.Releases[has]); len(reported) == len(names) {
 			names = reported
 		}

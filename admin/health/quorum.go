@@ -17,6 +17,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
+// This file diagnoses a cluster that has lost its Raft quorum, and moves its disks to a successor: a cluster with a new ID. The
+// founder is the broker with the newest metadata, which becomes the successor's first metadata.
+
 // DiskState is what a broker's disk has of the cluster.
 type DiskState string
 
@@ -109,6 +112,9 @@ func compareLogs(a, b *pb.InspectResponse) int {
 
 // judgeDisks returns nil if no disk has metadata, or if the disks have a majority of the votes. The
 // first disk with metadata decides which cluster is meant.
+//
+// Otherwise it classifies the disks, and chooses the founder and the successor's ID. A disk that an interrupted recovery has
+// already moved has no Raft log, and has the successor's ID, which judgeDisks then uses again.
 func judgeDisks(disks []*Disk) *QuorumLoss {
 	var newest *pb.InspectResponse
 	for _, d := range disks {
@@ -161,7 +167,8 @@ func judgeDisks(disks []*Disk) *QuorumLoss {
 	return m
 }
 
-// NewSuccessorID returns a random cluster id that ends with a checksum of what the cluster starts from.
+// NewSuccessorID returns a random cluster ID in the form of a UUID. Its last 8 of 36 characters are a checksum of source, which
+// describes what the cluster starts from. So a repeated recovery, or another node's restore, can recognise the ID.
 func NewSuccessorID(source string) string { return uuid.New().String()[:28] + sourceSum(source) }
 
 // SeedSuccessorID replaces the random part of a successor's id with the seed, and keeps the checksum.

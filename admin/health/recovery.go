@@ -152,11 +152,16 @@ func (l *Loss) ReadOnly() bool {
 	return l.Recoverable() && l.Copies[0].CorruptRecords() > 0 && l.shard.MinInSync > 1
 }
 
-// compare computes how many records each copy lacks, and sorts the best copy first.
+// compare computes how many records each copy lacks, sorts the best copy first, and sets the figures of the loss.
 //
-// The copy with the newest epoch has the shard's true history, as far as that copy goes, unless a
-// sound member contradicts it. Another copy may end in uncommitted records, so it counts only up to
-// the offset where the two copies diverge. The records below the offset trimmed are no known loss.
+// The reference is the copy with the newest epoch. It has the shard's true history, as far as it goes, unless an intact member
+// contradicts it. Another copy may end in uncommitted records, so it counts only up to the offset where it diverges from the
+// reference (Copy.Shared).
+//
+// There are two ends. l.end is the highest offset that the metadata or any copy knows, and yields Most. committed is the highest
+// offset that is known to be committed, and yields Known. For example, if the best copy ends at 80, and another copy shows that
+// the shard had 90 records, of which 85 were committed, then Most is 10 and Known is 5. Known also omits the records below the
+// offset trimmed, which were deleted on purpose.
 func (l *Loss) compare(trimmed uint64) {
 	if len(l.Copies) == 0 { // count as for an empty copy
 		l.Copies = []Copy{{}}
@@ -206,8 +211,9 @@ func trimmedEnd(of *metadata.Stream, s *pb.Shard) uint64 {
 	return metadata.TrimmedOffset(s)
 }
 
-// recordedEnd returns the offset up to which the metadata knows of a shard's records. final reports
-// whether the shard has no later records.
+// recordedEnd returns the offset up to which the metadata knows of a shard's records. final reports whether the shard has no
+// later records. For a shard that is not sealed, the metadata knows only where the copy ended that the last recovery or restore
+// has chosen.
 func recordedEnd(s *pb.Shard) (end uint64, final bool) {
 	if s.Sealed || s.State == pb.ShardState_SHARD_STATE_CLOSED || s.State == pb.ShardState_SHARD_STATE_CREATING {
 		return s.FinalOffset, true
@@ -217,8 +223,9 @@ func recordedEnd(s *pb.Shard) (end uint64, final bool) {
 	return r.GetStart(), restored && (s.State == pb.ShardState_SHARD_STATE_SEALING || len(s.InSync) < int(s.MinInSync))
 }
 
-// showEnd reports whether no committed record is after the longest copy of an in-sync set. That takes
-// one copy more than the shard's spare (I2). A damaged copy counts, unless the damage hides its end.
+// showEnd reports whether the copies reveal the shard's end, which means that no committed record follows the longest copy of the
+// in-sync set. Up to shard.Spare members may lack a committed record, so this takes the copies of shard.Spare+1 members (I2). A
+// corrupt copy counts, unless the corruption reaches beyond its readable end.
 func (l *Loss) showEnd(set []uint64) bool {
 	n := uint32(0)
 	for _, c := range l.Copies {
@@ -230,8 +237,8 @@ func (l *Loss) showEnd(set []uint64) bool {
 	return n > l.shard.Spare
 }
 
-// contradicted reports whether a copy outside the in-sync set differs from a sound member at some
-// offset. A member never has another record at a committed offset, so nothing from there on is committed.
+// contradicted reports whether a copy outside the in-sync set has another record than an intact member at some offset. A member
+// never has a wrong record at a committed offset, so the copy has no committed record from that offset on.
 func (l *Loss) contradicted(c Copy) bool {
 	return !slices.Contains(l.shard.InSync, c.Replica) && slices.ContainsFunc(l.Copies, func(m Copy) bool {
 		sound := slices.Contains(l.shard.InSync, m.Replica) && m.State == ReplicaState(pb.ReplicaState_REPLICA_STATE_CREATED)
@@ -257,6 +264,7 @@ func (l *Loss) qualify(m *metadata.View) {
 	l.SomeExpired = l.Most > 0 && (compacted || expired || best.End < metadata.TrimmedOffset(l.shard))
 }
 
+// rank is the sort key that puts a copy that was in sync before an otherwise equal one.
 func (c *Copy) rank() int {
 	if c.WasInSync {
 		return 0

@@ -50,8 +50,11 @@ func RepairRooms(v *View) []RepairRoom {
 	return slices.DeleteFunc(all, func(r RepairRoom) bool { return r.Name == "" })
 }
 
-// worstLoss examines the loss of each failure domain. domainOf has each broker's domain. A survivor can't take the shards
-// that it has already; the estimate takes their share of the bytes from their share of the replicas.
+// worstLoss returns the failure domain whose loss would leave the most bytes without room. domainOf has each broker's domain.
+//
+// A surviving broker can't take a second replica of a shard that it already has. The sizes of single shards are unknown here, so
+// the estimate treats all replicas of a domain as equally large. For example, if a survivor has the shards of a quarter of the
+// domain's replicas, it is eligible for three quarters of the domain's bytes, as far as its disk has room.
 func worstLoss(v *View, disks map[string]placement.Disk, kind string, domainOf map[string]string) (worst RepairRoom) {
 	type pair struct{ domain, node string }
 	replicas := make(map[string]int) // in each domain

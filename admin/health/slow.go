@@ -13,12 +13,13 @@ import (
 // The cluster avoids a broker that is far slower than its peers, so that it delays no put. A verdict names such a broker.
 // This file reports those brokers, and the brokers whose replicas fall further and further behind.
 
-// slowVerdicts returns the brokers that the cluster avoids, by name.
+// slowVerdicts returns the brokers that the cluster avoids, by name. Of several verdicts on one broker, it prefers one about the
+// disk or the link, because slow replication does not show which of the two is at fault.
 func (v *View) slowVerdicts() map[string]*pb.SlowBroker {
 	slow := make(map[string]*pb.SlowBroker)
 	for _, n := range sorted(v.Nodes) {
 		for _, s := range slowVerdictsOf(n.Status) {
-			if slow[s.NodeId] == nil || s.Signal != pb.SlowSignal_SLOW_SIGNAL_REPLICATION { // the others locate the fault
+			if slow[s.NodeId] == nil || s.Signal != pb.SlowSignal_SLOW_SIGNAL_REPLICATION {
 				slow[s.NodeId] = s
 			}
 		}
@@ -26,7 +27,9 @@ func (v *View) slowVerdicts() map[string]*pb.SlowBroker {
 	return slow
 }
 
-// slowVerdictsOf returns the verdicts that a broker follows. A broker that gets none follows its own findings.
+// slowVerdictsOf returns the verdicts that a broker follows. A broker that reports no verdicts follows its own findings, which
+// this function converts: a finding about the broker itself is about its link, and a finding about another broker is about that
+// follower's acknowledgements.
 func slowVerdictsOf(status *pb.NodeStatusResponse) (verdicts []*pb.SlowBroker) {
 	if status.GetSlowVerdicts() != nil {
 		return status.SlowVerdicts.Brokers

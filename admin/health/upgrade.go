@@ -24,6 +24,10 @@ const (
 )
 
 // Upgrade is what `cluster upgrade status --json` prints.
+//
+// A level is a version of the metadata's stored forms and features. The cluster's level rises once all brokers and connected
+// gateways know a higher one, and from then on the previous release can't run the cluster. A broker that runs with --hold-upgrade
+// holds the upgrade: it keeps the level from rising, so that a rollback stays possible.
 type Upgrade struct {
 	State       UpgradeState    `json:"state"`
 	Level       uint32          `json:"level"`       // the cluster's metadata level
@@ -105,6 +109,7 @@ func UpgradeOf(v *View) Upgrade {
 }
 
 // RemovalEndsHold reports whether the removal of a broker would raise the level of a held cluster.
+// That is so unless another broker keeps the level down, by its own hold or because it knows no higher level.
 func (u Upgrade) RemovalEndsHold(node string) bool {
 	return u.State == UpgradeHeld && !slices.ContainsFunc(u.Brokers, func(b UpgradeBroker) bool {
 		return b.Node != node && b.level == u.Level && (b.Holds || b.Knows <= u.Level)

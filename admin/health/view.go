@@ -3,6 +3,16 @@
 // A View holds what the brokers answered. The diagnosis reads the View and makes no further calls.
 //
 // An examiner runs the checks (findings.go). Each adds findings, which have a severity, say what is wrong, and advise what to do.
+// A cluster is healthy if all its findings are notes. Rolling restarts wait for a healthy cluster, so a problem that must not
+// block a restart is only a note.
+//
+// The package uses these terms:
+//   - A member of a shard is a replica in its in-sync set. A member is intact, or sound, if it is neither new, suspect nor lost.
+//   - A shard's spare is the number of members that may lack a committed record. It is 0 unless the shard commits on any two of
+//     its three disks (--acknowledge two). So only spare+1 members together are certain to have all committed records.
+//   - A fenced broker is one that the cluster treats as dead. A fenced stream rejects puts, at an operator's request.
+//   - A successor is a cluster with a new ID that continues a cluster after quorum loss, or after a restore from a backup.
+//   - A ledger is an internal stream with the state of a queue or of the lease store.
 package health
 
 import (
@@ -51,7 +61,7 @@ type Node struct {
 	Problem string                 // why Status is nil
 }
 
-// Responds reports whether the node has answered, with its status or with a refusal.
+// Responds reports whether the node has sent its status.
 func (n *Node) Responds() bool { return n.Status != nil }
 
 func (n *Node) isFull() bool { return n != nil && n.Status.GetDiskFull() }

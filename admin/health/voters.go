@@ -11,6 +11,9 @@ import (
 
 // raft checks that the metadata can change. If it can't, no shard fails over, no stream is created
 // and no node joins.
+//
+// It sorts the voters that can't vote into three lists. silent has all of them. lost has those whose disk is gone, and startable
+// has the others, which an operator can bring back by starting them.
 func (x *examiner) raft() {
 	raft := x.v.Raft()
 	servers := make(map[string]int)

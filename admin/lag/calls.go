@@ -26,8 +26,8 @@ const (
 	callTimeout = 5 * time.Second
 	// readersPerCall keeps the answer to a Progress call below 10 MiB.
 	readersPerCall = 50_000
-	// The store's limits do not bound a measurement: each item can be an application of its own, and
-	// one item of lifion can have thousands of leases.
+	// maxTableApplications and maxTableLeases limit what a measurement reads from one table. The lease store's own limits do not
+	// suffice: each item can be an application of its own, and one item of the library lifion can have thousands of leases.
 	maxTableApplications, maxTableLeases = 1000, 60_000
 )
 
@@ -141,8 +141,9 @@ func (c Cluster) readTables(ctx context.Context, tables []*pb.Table, f Filter) (
 	return apps, nil
 }
 
-// readTable returns the selected applications of a table. It scans whole items, because the store
-// would decode each item for a projection.
+// readTable returns the selected applications of a table, each with its stream if that can be found. It scans whole items,
+// because the store would decode each item for a projection. If the table exceeds maxTableApplications or maxTableLeases, the
+// result is a single application that has a problem and no leases.
 func (c Cluster) readTable(ctx context.Context, t *pb.Table, f Filter) (apps []*application, err error) {
 	described, err := c.lease(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_DescribeTable{DescribeTable: t.Name}})
 	if err != nil {

@@ -35,7 +35,9 @@ func (a *application) chooseAmong(m *metadata.View, candidates []string) {
 	}
 }
 
-// narrowCandidates drops each candidate that lacks the record of a sampled checkpoint. If all lack one, it drops none.
+// narrowCandidates drops each candidate stream that lacks the record of a sampled checkpoint. If that would drop all of them, it
+// drops none. It does not look for the record of a checkpoint whose counter is no valid offset, because it comes from a mirror's
+// source or precedes a recovery.
 func (c Cluster) narrowCandidates(ctx context.Context, a *application) {
 	if len(a.candidates) < 2 || len(a.candidates) > maxCandidates {
 		return

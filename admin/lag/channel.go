@@ -81,7 +81,8 @@ func (n channel) observe(m *metadata.View) {
 	}
 }
 
-// needsOwner reports whether a gateway should be working on the channel now.
+// needsOwner reports whether a gateway should be working on the channel now: because the channel is being created, a round is
+// planned, records have waited for roundPause beyond the freshness, or only a redelivery is left to do.
 func (n channel) needsOwner() bool {
 	ch, waiting := n.stored, n.knownLag()
 	if ch.Status == pb.ChannelStatus_CHANNEL_STATUS_CREATING { // a gateway must check its destination

@@ -43,8 +43,12 @@ func (p PreparedLeases) Trimmed(v *metadata.Stream) (records uint64) {
 	return records
 }
 
-// PrepareLeases removes all that would make new workers wait for the workers at a mirror's source. It changes the items in
-// place. It fails if a checkpoint for the source is older than its shard. created returns 0 for an unknown shard.
+// PrepareLeases turns the items of a lease table at a mirror's source into the content of the mirror's copy. It frees the leases
+// and removes the workers' locks, so that new workers at the mirror do not wait for those at the source. It changes the items in
+// place.
+//
+// created returns the second at which a shard of the source was created, or 0 for an unknown shard. PrepareLeases fails if a
+// checkpoint for the source has an earlier second than its shard, because that checkpoint belongs to another stream.
 func PrepareLeases(t *pb.Table, items []*pb.Item, sourceName string, created func(shard uint32) int64) (PreparedLeases, error) {
 	items = slices.DeleteFunc(items, describesWorker)
 	l := cmp.Or(layoutOf(t), otherLayout)

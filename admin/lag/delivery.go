@@ -89,6 +89,9 @@ func (d delivery) observe() {
 
 // observeAttempts sets the facts of a running delivery that stores its last error and the time of its last progress.
 // see is the advice that leads to the error.
+//
+// The delivery is overdue by the smaller of two times: that since its last progress, and that by which its oldest record has
+// exceeded the normal wait. So neither an idle delivery nor one that is catching up counts as stalled.
 func (n *Consumer) observeAttempts(e *pb.ChannelError, progressMs int64, see string) {
 	f, unreadable := &n.facts, unreadableOf(e)
 	needsOperator := unreadable == stream.DeniedByPolicy || unreadable == stream.KeyUnusable

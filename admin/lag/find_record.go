@@ -21,6 +21,7 @@ func (c Cluster) RecordFromOffset(ctx context.Context, shard *pb.Shard, o stream
 }
 
 // RecordFromNumber is like RecordFromOffset, for a record's sequence number. The number of another stream's record can lead to any record.
+// It searches from the continuation number that lies directly before the record, whose counter is the record's offset.
 func (c Cluster) RecordFromNumber(ctx context.Context, shard *pb.Shard, n stream.SequenceNumber) (FoundRecord, error) {
 	before := stream.ContinuationSequence(n.Shard, n.Created, stream.Offset(max(n.Counter, 1)-1), n.Created)
 	if shard.Mirrored { // its counters are not offsets

@@ -144,7 +144,9 @@ func (n *Consumer) judgeProgress(isRestored bool) {
 	}
 }
 
-// mayWaitForKey reports whether records wait for a consumer whose clients read them, and keep their errors to themselves.
+// mayWaitForKey reports whether an unusable encryption key could explain why the consumer's records wait. It applies only to
+// consumers whose clients read the records themselves, such as applications and queues. The cluster does not see the errors of
+// those clients, so it infers the cause from another consumer of the stream (shareKeyFailures).
 func (n *Consumer) mayWaitForKey() bool {
 	clientsRead := !n.Kind.isDelivery() || metadata.IsPulled(string(n.Kind))
 	if !clientsRead || n.Standby || n.facts.fenced || n.Lag == nil {

@@ -6,6 +6,18 @@
 // (calls.go). Positions are read before the shards' ends, so no valid position is after an end. Last, one judge turns the
 // lag and the facts that the adapters have collected into troubles (judge.go, trouble.go). Commands, the console, the
 // cluster's status and the alerts show these troubles, and have no rules of their own.
+//
+// The package uses these terms:
+//   - A delivery is a consumer that the cluster runs itself: an event source mapping, which calls a function; a queue; or a
+//     channel, which writes to a bucket or a table.
+//   - A mirror is a read-only copy of a stream at another site, its source. A standby is a delivery of a mirror that starts only
+//     when the mirror is promoted to a writable stream.
+//   - A row is the state of one consumer in one shard (type Shard). A shard is listed as long as ListShards returns it.
+//   - A reader is one position in a query to a shard's leader. The response has the same readers in the same order.
+//   - The counter of a sequence number is the record's offset plus one, so a checkpoint's counter is the next offset to read.
+//     That does not hold in a mirrored shard, whose records keep the sequence numbers of their source.
+//   - A recovery is an operator's decision to continue a shard without some of its records. New records can then get the offsets
+//     of the lost ones.
 package lag
 
 import (
@@ -236,7 +248,13 @@ func (all probes) addSubscriptions(s *metadata.Stream) {
 	}
 }
 
-// setLag sets the lag in one shard. p may be nil if the consumer has finished the shard.
+// setLag sets the lag in one shard from the response of its leader. p may be nil if the consumer has finished the shard.
+//
+// The first case that applies decides. A fan-out consumer's row may have its lag already. A delivery's position can be trusted,
+// but an application's checkpoint can be lost (lost_checkpoint.go) or belong to another stream. A checkpoint beyond the high
+// watermark shows the latter, unless the shard is sealing, because a restore from a backup can shorten a shard. An unknown
+// position leaves the lag unknown, unless the shard is empty. A fan-out consumer that is still in a parent gets the lag of the
+// last reader, which addSubscriptions has added at offset 0.
 func (n *Consumer) setLag(m *metadata.View, row *Shard, shard *pb.Shard, p *probe) {
 	if p != nil {
 		row.leader = p.answer

@@ -113,7 +113,11 @@ func (c Cluster) oldestArrivals(ctx context.Context, s *metadata.Stream, consume
 	return oldest
 }
 
-// sampleShares returns a falling function's values at sorted times, at most shareTolerance too low.
+// sampleShares returns the values of measure at sorted times, at most shareTolerance too low. The values must fall with the time,
+// and are capped at 1.
+//
+// Each call of measure queries all shard leaders, so sampleShares bisects. It measures the middle time, whose value bounds the
+// values of both halves. Once the bounds of a range differ by at most shareTolerance, all its times get the lower bound.
 func sampleShares(times []int64, measure func(ms int64) float64) map[int64]float64 {
 	shares := make(map[int64]float64, len(times))
 	var fill func(times []int64, high, low float64)

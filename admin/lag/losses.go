@@ -65,7 +65,9 @@ func (n *Consumer) countLost(s *metadata.Stream) (certain, possible uint64) {
 	return certain, possible
 }
 
-// precedesRemoval reports whether a time is before the expiry of a shard's first record, and before its last trim.
+// precedesRemoval reports whether a lease that was written at the time ms may have been waiting when the shard lost records. The
+// time must precede the earliest expiry of a record of the shard. It must also precede the cutoff of the stream's last trim, or
+// of an earlier and shorter retention period, unless that cutoff is older than the shard.
 func precedesRemoval(ms int64, s *metadata.Stream, shard *pb.Shard) bool {
 	firstExpiryMs := shard.CreatedMs + metadata.Retention(s.Stream).Milliseconds()
 	cutoffMs := max(metadata.TrimmedBefore(s.Stream), s.ExpiredBeforeMs)

@@ -33,7 +33,9 @@ func (p *probe) findsLost(m *metadata.View, row *Shard) bool {
 	return row.claim.IsLost(m, p.shard, evidence, p.nowMs)
 }
 
-// reportLostCheckpoint notes that an application can't continue in a shard.
+// reportLostCheckpoint notes that an application can't continue in a shard. If the metadata has a recovery that explains the
+// loss, the message says so. Otherwise either a disk was rolled back, or the checkpoint belongs to another stream, and the
+// message names both.
 func (n *Consumer) reportLostCheckpoint(row *Shard, shard *pb.Shard) {
 	const remedy = "stop it, and rewind it to a time before the loss"
 	n.facts.obstacle = wording{"can't continue, because the record of its checkpoint is lost", n.seeDescription()}

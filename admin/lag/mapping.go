@@ -151,8 +151,9 @@ func recallMapping(_ *metadata.View, d delivery) {
 	d.Mapping = stateOf(metadata.MappingByID(d.stream.Stream, d.ID))
 }
 
-// loadMappings sets the shards and the progress of mappings, and returns the mappings whose position it knows.
-// Unless oneByOne is set, the number of its calls does not depend on the number of mappings.
+// loadMappings sets the shards and the progress of mappings, and returns the mappings whose position it knows. With oneByOne, it
+// loads each mapping's checkpoints with a call of its own, which suits a few mappings out of many. Otherwise it loads the
+// checkpoints of all mappings at once.
 func (c Cluster) loadMappings(ctx context.Context, store ownstore.Store, list []*mapping, oneByOne bool) (located []*Consumer) {
 	if len(list) == 0 {
 		return nil
@@ -241,7 +242,9 @@ func mappingProgress(ctx context.Context, c Cluster, s *metadata.Stream, id stri
 	return positions, mappingOutOfOrder(m, saved[id])
 }
 
-// mappingOutOfOrder returns what a mapping's other lanes may have finished while one lane retries a batch.
+// mappingOutOfOrder returns an upper bound of the records that a mapping has finished beyond its checkpoints. A lane is one of
+// the concurrent calls for a shard (the parallelization factor). While one lane retries a batch, the checkpoint stays, but the
+// other lanes may finish their batches. So each failing shard counts with a full batch for each lane.
 func mappingOutOfOrder(m *pb.Mapping, saved map[uint32]*pb.MappingCheckpoint) *OutOfOrder {
 	o, s := &OutOfOrder{}, m.GetSettings()
 	for _, c := range saved {

@@ -143,7 +143,11 @@ func (n *mapping) quotaNote() string {
 	return "; it last waited for " + readQuota + " at " + words.Time(atMs)
 }
 
-// stalls returns the number of shards whose records are due, and whose checkpoint nobody writes.
+// stalls returns the number of shards in which records are due and no gateway writes the checkpoint, and the longest such stall.
+//
+// A shard's wait begins with the latest of these events: the mapping's last change or activation, the last write of the shard's
+// checkpoint, the end of its parents, and the arrival of its oldest unfinished record. So a shard does not stall while a parent
+// is unfinished. The mapping's batching and tumbling windows are a normal wait. Failing shards have their own trouble.
 func (n *mapping) stalls() (shards int, longest time.Duration) {
 	windowsMs := int64(n.stored.Settings.GetBatchingWindowS()+n.stored.Settings.GetTumblingWindowS()) * 1000
 	finishedMs := make(map[uint32]int64) // the present, until a shard and its ancestors are finished
@@ -217,7 +221,8 @@ func (n *Consumer) LastResult() string {
 	if p == nil {
 		return ""
 	}
-	// A checkpoint that release 1.0.0 has stored has no time of a success. Its discard then counts as the last result only while it is recent.
+	// The last result is a failure if the last discard is not older than the last success. But release 1.0.0 stored no time of a
+	// success in its checkpoints. Without that time, a discard counts as the last result only while it is recent.
 	lacksTime := p.HandledMs <= 0 && p.Handled != 0
 	discardedLast := p.automaticDiscardMs >= cmp.Or(p.HandledMs, 1) && (!lacksTime || n.Has(Discarded))
 	switch {

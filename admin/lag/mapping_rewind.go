@@ -111,8 +111,11 @@ func (c Cluster) planMappingRewind(ctx context.Context, s *metadata.Stream, m *p
 	return steps, nil
 }
 
-// rewindMapping changes the assignment's epoch before it loads the checkpoints, so that no previous holder can
-// write after that (E3). The assignment stays free.
+// rewindMapping stores the steps of a plan as checkpoints. It first gives the assignment a new epoch, and leaves it free. A write
+// of checkpoints needs the newest epoch (E3), so no previous holder can change the checkpoints once they are loaded here.
+//
+// The records that the rewind passes count as skipped. Those that had already expired ahead of the old checkpoint count as
+// expired.
 func (c Cluster) rewindMapping(ctx context.Context, steps []Step) error {
 	id := steps[0].move.mapping
 	source, m := c.Meta.Mapping(id)

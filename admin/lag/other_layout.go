@@ -23,7 +23,8 @@ var (
 	springKey = lazy.Regexp(`:([\w.-]{1,128}):shardId-\d{12}$`)
 )
 
-// parseOther treats the sequence numbers in an item as checkpoints.
+// parseOther treats the sequence numbers in an item as checkpoints. The item's layout is unknown, so it searches the item's whole
+// protobuf encoding for runs of 56 digits, which is the length of a sequence number.
 func parseOther(table string, item *pb.Item) (from source, leases []shardLease) {
 	from.name = table
 	for _, a := range item.Attributes {
@@ -33,7 +34,8 @@ func parseOther(table string, item *pb.Item) (from source, leases []shardLease) 
 	}
 	encoded, _ := proto.Marshal(item) // parsed items always encode
 	for _, digits := range sequenceNumber().FindAll(encoded, -1) {
-		// The encoding puts a string's length before it, and 56 is the code of the digit 8.
+		// A match can have a leading extra digit: the encoding puts a string's length before the string, and the length 56 is the
+		// ASCII code of the digit 8.
 		checkpoint := string(digits[len(digits)-56:])
 		if n, err := stream.ParseSequence(checkpoint); err == nil {
 			leases = append(leases, shardLease{shard: n.Shard, checkpoint: checkpoint, sequence: n.SequenceNumber})

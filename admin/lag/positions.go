@@ -16,8 +16,11 @@ import (
 // StreamTag is the tag of a table that names the application's stream.
 const StreamTag = "shardstream:stream"
 
-// findStream sets a.stream or a.problem. Without a name, exactly one stream must fit the
-// checkpoints. A sequence number contains no stream, only its shard's number and second of creation.
+// findStream sets a.stream or a.problem. name is the stream's name if the table or the caller has one.
+//
+// Without a name, exactly one stream must fit the checkpoints. A sequence number does not name its stream. It has only its
+// shard's number and second of creation. A mirrored shard, or an expired one that the metadata has forgotten, fits many seconds.
+// So a stream in which a checkpoint has the shard's exact second is proven, and wins over streams that merely fit.
 func (a *application) findStream(m *metadata.View, name string) {
 	if name != "" {
 		if s := m.StreamByName(name); s != nil && !metadata.IsLedger(s.Stream) {
@@ -35,7 +38,7 @@ func (a *application) findStream(m *metadata.View, name string) {
 		}
 		return
 	}
-	var fitting, proven []string // a forgotten or mirrored shard fits many checkpoints, so only its own second proves it
+	var fitting, proven []string
 	for s := range m.StreamsAfter("") {
 		name := s.Name
 		hasMisfit := slices.ContainsFunc(a.leases, func(l shardLease) bool { return !l.fits(s) })
@@ -126,9 +129,13 @@ func (a *application) rows() []Shard {
 	return rows
 }
 
-// complete returns a row for each listed shard. It infers the unknown positions from those of the
-// shards' relatives, because libraries create a child's lease late and delete a parent's lease.
-// durable means that positions are never lost, so a child without a position is unread.
+// complete returns a row for each listed shard. Libraries create a child shard's lease late and delete a parent's lease, so
+// complete infers the missing positions from the shards' relatives:
+//   - A shard without a row is finished if a descendant has a row, unless the consumer is still in a parent.
+//   - A shard without a known position is unread if the consumer is still in a parent.
+//   - With durable, a shard without a row is also unread if the position in a parent is known.
+//
+// durable is true for leases, which are stored. It is false for fan-out subscriptions, whose positions can be lost.
 func complete(s *metadata.Stream, known []Shard, durable bool) []Shard {
 	rows := byNumber(known)
 	passed := ancestorsOf(s, func(shard uint32) bool { return rows[shard].State != "" })

@@ -82,6 +82,9 @@ func (c Cluster) Preview(ctx context.Context, s *metadata.Stream, d Deletion, no
 
 // findDeepestTrim returns the latest cutoff that a size limit may choose, and the stream's bytes before and after that
 // trim. The cutoff is 0 if the stream is within the limit.
+//
+// A trim for a size limit keeps at least 90 % of the limit. So the function bisects the arrival times for a cutoff that keeps
+// that much, and stops when it keeps at most 91 %. complete is false if a shard could not be measured.
 func (c Cluster) findDeepestTrim(ctx context.Context, s *metadata.Stream, limit, nowMs int64) (cutoffMs, size, kept int64, complete bool) {
 	const least, closeEnough = 0.90, 0.91                     // of the limit, which keeps at least nine tenths of itself
 	cutoffMs = max(1, s.CreatedMs-2*metadata.MaxSourceSkewMs) // before all records, also copied ones
@@ -103,7 +106,9 @@ func (c Cluster) findDeepestTrim(ctx context.Context, s *metadata.Stream, limit,
 	return cutoffMs, size, kept, problem == ""
 }
 
-// measureCuts sets the sizes of a preview, and returns the cuts of the shards that may lose records before a time.
+// measureCuts sets the sizes of a preview, and returns the cuts of the shards that may lose records before a time. With
+// byCopyTime, a mirrored record counts by the time at which this cluster stored it, as it does for the retention period.
+// Otherwise it counts by its arrival at the source.
 func (c Cluster) measureCuts(ctx context.Context, s *metadata.Stream, cutoffMs int64, byCopyTime bool, p *Preview) map[uint32]cut {
 	measureFrom := func(ms int64) map[*pb.Shard]*pb.ShardProgress {
 		return c.Ask(ctx, listed(s), func(shard *pb.Shard, q *pb.ProgressQuery) {

@@ -86,8 +86,11 @@ func (t rewindTarget) offset(next uint64) *uint64 {
 	return &next
 }
 
-// keepNewRecords moves a shard's latest position back to where the confirmed plan had it. A shard that the plan lacks is
-// younger than the plan.
+// keepNewRecords keeps a rewind to latest from skipping the records that have arrived since the user confirmed the plan. latest
+// is the leader's response for the shard's present end, and oldest is the offset of its oldest record.
+//
+// It moves latest.Start back to the offset in the confirmed plan. A shard that the plan lacks was created after the plan, so all
+// its records are new, and it starts at oldest. Without a confirmed plan, nothing changes.
 func (t rewindTarget) keepNewRecords(id streamShard, oldest uint64, latest *pb.ShardProgress) {
 	step, planned := t.shown[id]
 	next := oldest
@@ -197,13 +200,17 @@ func (c Cluster) checkRewind(ctx context.Context, a *application, idle time.Dura
 	return nil
 }
 
-// plan gives every listed shard a lease, because of how the KCL follows reshards:
+// plan returns the steps for an application's leases. It gives every listed shard a lease, because of how the KCL follows
+// reshards:
 //
 //   - It reads a child at once if the parent has no lease.
 //   - It does not pass a merge if only one parent has a lease.
 //   - It deletes a finished parent's lease unless a child is still at TRIM_HORIZON.
-//   - It waits only for a shard's own parents. So a passing shard must stay unfinished as long as its
-//     parent, although it has no records.
+//   - It waits only for a shard's own parents. So an intermediate shard of a reshard must stay unfinished as long as its parent,
+//     although it has no records.
+//
+// A shard gets SHARD_END if the target is at its end and no ancestor is unfinished. So does the existing lease of an expired
+// shard.
 func (a *application) plan(to rewindTarget, oldest, targets probes) (steps []Step) {
 	leases, rows := make(map[uint32]shardLease), byNumber(complete(a.stream, a.rows(), true))
 	var forgotten []*pb.Shard // their leases end like those of other expired shards

@@ -27,8 +27,11 @@ type recordTarget struct {
 	checkpoint stream.SequenceNumber
 }
 
-// findRecord locates a sequence number. Streams that were created in the same second have similar numbers, so the shard
-// leader must confirm that it has the record.
+// findRecord locates a sequence number. Streams that were created in the same second have similar numbers, so the shard leader
+// must confirm that it has the record.
+//
+// The query has two readers. The first is directly before the record, and returns the record's number for that confirmation. The
+// second is at the new checkpoint, which is before the record too, or after it if to.After is set.
 func (c Cluster) findRecord(ctx context.Context, s *metadata.Stream, to values.StreamPosition) (*recordTarget, error) {
 	n := to.Number()
 	shard := s.Shard(n.Shard)

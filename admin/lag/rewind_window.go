@@ -22,6 +22,10 @@ func (w windows) startOf(ms int64) int64 { return ms - ms%w.lengthMs }
 
 // align returns the offsets at which the mapping continues instead of the targets. Each target moves back to the first
 // record of its window. If that window has lost records and the mapping has closed it, the target moves to the next window.
+// position returns the mapping's present offset in a shard.
+//
+// The first round of queries finds the arrival time of each target's record, and so its window. The next rounds find the offset
+// at which that window starts and, if the window has lost records, the offset at which it ends.
 func (w windows) align(ctx context.Context, targets map[*pb.Shard]uint64, position func(*pb.Shard) uint64) (map[*pb.Shard]uint64, error) {
 	arrivals := make(probes)
 	for shard, next := range targets {

@@ -63,12 +63,14 @@ func (c Cluster) measureSizes(ctx context.Context, streams []*metadata.Stream, w
 	return sizes
 }
 
+// askForSize makes a query measure the stored bytes of all records after the archived ones. The leader has those on its disk.
 func askForSize(shard *pb.Shard, q *pb.ProgressQuery) {
 	q.Offsets, q.SpanBytes, q.Stored = []uint64{metadata.ArchivedEnd(shard)}, math.MaxInt64, true
 }
 
-// add adds a shard. The leader has measured the span after the archive's end. The average size of a
-// record stands for the others, because a part of the archive may have expired.
+// add adds a shard, given the response to askForSize. The leader has measured the bytes of the records after the archive's end.
+// The bytes of the other records are an estimate, because a part of the archive may have expired: their number times the average
+// size of an archived record, or of a measured record if the metadata lacks the archive's size.
 func (s *Size) add(shard *pb.Shard, p *pb.ShardProgress) {
 	s.Partial = s.Partial || p.Problem != ""
 	if len(p.Readers) == 0 {

@@ -21,6 +21,8 @@ func (e *Exporter) Totals() *pb.LagTotals {
 	return &pb.LagTotals{AgeMs: time.Since(m.began).Milliseconds(), Problem: t.Problem, Consumers: t.Consumers, Channels: t.Channels}
 }
 
+// addTotal adds a consumer to the totals. Channels, and mirrors (addMirror), go into the field Channels. A gateway of release
+// 2.0.0 would take a channel in the field Consumers for an application.
 func (m *measurement) addTotal(n *Consumer) {
 	if n.Kind == ChannelKind { // a gateway of 2.0.0 would take it for an application, and check the wrong permission
 		m.totals.Channels = append(m.totals.Channels, n.message())

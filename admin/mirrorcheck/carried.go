@@ -6,7 +6,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// Carried says how much a standby without a counterpart has of its position in the stream that the mirror has replaced.
+// Carried describes a standby's carried position. In a failback, a mirror replaces a stream and takes over its consumers as
+// standbys. Unless such a standby follows a counterpart at the source, it keeps the position that it had in the replaced stream.
+// Carried says how much of that position the mirror has found in its copy.
 type Carried string
 
 const (

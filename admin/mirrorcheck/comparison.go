@@ -31,6 +31,10 @@ type SourceRecord struct {
 }
 
 // Shared returns the offsets [from, to) of the local records that the source has too, apart from gaps in its copy.
+//
+// The local records before from are older than the source's oldest record, and a binary search finds that offset. The records
+// from to on have diverged. The search for to steps back from the end in doubling steps until it meets a record that the source
+// has, and then bisects the last step. If the shards share no record, from equals to.
 func (c ShardComparison) Shared() (from, to stream.Offset, err error) {
 	if c.Start >= c.End {
 		return c.Start, c.Start, nil
@@ -102,8 +106,11 @@ func (c ShardComparison) CountAtSource(from, to stream.Offset) (count uint64, kn
 // offsetRange has the offsets [from, to).
 type offsetRange struct{ from, to stream.Offset }
 
-// gaps returns the runs of local records in [from, to) that the source lacks. The source has the local record at the
-// offset to or a later one, and reports ordinals.
+// gaps returns the runs of local records in [from, to) that the source lacks. The source must report ordinals, and must have the
+// local record at the offset to or a later one.
+//
+// It bisects. The ordinals tell how many records of the range the source has. If that is all of them, the range has no gap, and
+// if it is none, the whole range is a gap. Otherwise gaps examines both halves.
 func (c ShardComparison) gaps(from, to stream.Offset) ([]offsetRange, error) {
 	count, _, err := c.CountAtSource(from, to+1) // counts one record at or after to
 	switch {

@@ -9,7 +9,8 @@ import (
 	"shardstream/metadata"
 )
 
-// IsFresh reports whether a lag or the age of a copied position is usual for a healthy mirror.
+// IsFresh reports whether a lag or the age of a copied position is usual for a healthy mirror: at most two poll intervals plus 30
+// s. This is stricter than limitSeconds, from which the mirror has a trouble.
 func (m *Mirror) IsFresh(seconds float64) bool { return seconds <= 30+2*float64(m.PollMs)/1000 }
 
 // Risk is something that a promotion would lose or repeat.

@@ -24,7 +24,8 @@ type Lockout struct {
 	DeniesCaller string `json:"deniesCaller,omitempty"`
 }
 
-// StopsPromotion reports whether the lockout is a loss. Any other one is an allowlist or a ban, which may be right for this site.
+// StopsPromotion reports whether an operator must accept the lockout as a loss before a promotion. That is so if the statement
+// affects the whole account, or can't be evaluated. A statement that denies only some callers may be right for this site.
 func (l Lockout) StopsPromotion() bool { return l.Denies != "" || l.Unevaluated != "" }
 
 // Redacted returns the lockout for a caller who may not see the policy.

@@ -5,6 +5,10 @@
 // A mirror is a read-only copy of a stream at another site, its source. A promotion makes it writable, and the drill is a dry
 // run of that. A gap is a range of records that the source has deleted before their copy. A standby is a consumer of the
 // mirror that follows the position of its counterpart at the source, and starts at the promotion.
+//
+// A mirror reads its source with the access key of a role. It covers its role if each stream of that role should have a mirror. A
+// mirror can also copy lease tables, and a release makes such a copy writable, so that its application can move. In a failback, a
+// mirror replaces the fenced stream from which the clients had failed over.
 package mirrorcheck
 
 import (
@@ -205,8 +209,12 @@ func sortedMirrors(meta *metadata.View) []*metadata.Stream {
 	return slices.SortedFunc(meta.Mirrors, func(a, b *metadata.Stream) int { return cmp.Compare(a.Name, b.Name) })
 }
 
-// MirrorOf combines a mirror's metadata with its saved status, or with the error of reading that. nowMs counts only
-// for a mirror without a status.
+// MirrorOf combines a mirror's metadata with the status that its gateway has saved, or with the error of reading that status. The
+// result's NowMs is the time of the save plus the status's age. nowMs counts only for a mirror without a saved status.
+//
+// A mirror is attended if it runs, and its status is younger than lag.HandoverTime. Only then are the saved gateway and errors
+// current. While a gateway copies the mirror, the lag and the ages count up to the time of the save, or up to mirrorFresh ago if
+// that is later. Otherwise they count up to the present.
 func MirrorOf(v *metadata.Stream, saved mirrorstate.SavedMirror, err error, nowMs int64) *Mirror {
 	s, stored := v.Stream, v.Mirror
 	m := &Mirror{

@@ -14,7 +14,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// This file removes foreign text that has lost its type because it is stored (I31).
+// This file redacts the stored error texts of other systems, such as a channel's destination, because they can quote records
+// (I31). In memory, package foreign marks such a text by its type. A stored text is a plain string, so this file finds it by its
+// field or by its form.
 
 // storeAnswer matches an error of a bucket, up to where the store's message begins, and the rest.
 var storeAnswer = regexp.MustCompile(`(?s)^(.*?s3://\S*: (?:[A-Z][\w.]*|\w+ no AWS credentials): )(.*)`)

@@ -106,18 +106,27 @@ func channelOf(ch *pb.Channel) Channel {
 	return c
 }
 
+// compareChannels notes each setting in which a channel differs from its counterpart at the source.
+//
+// Output and Logging are compared as whole structs, so the function first makes two fields equal in its local variables. The
+// schema has a comparison of its own, and must not count as an output format too. And if the source has the default log group,
+// the mirror's group does not count, because no update can return a channel to the default.
+//
+// A channel that is CREATING or FAILED only at the mirror has not passed the check of its destination, so it might deliver
+// nothing after a failover. CREATING counts as copyable, because a copy of the settings waits until the channel has left that
+// status.
 func compareChannels(p *Pair) {
 	source, local := p.Source.Channel, p.Local.Channel
 	if source.Output.Schema != "" && local.Output.Schema != "" {
 		otherColumns := source.Columns != "" && source.Columns != local.Columns
 		p.note(Schema, manual, otherColumns || withoutRegions(source.Output.Schema) != withoutRegions(local.Output.Schema))
-		local.Output.Schema = source.Output.Schema // the output format covers the other fields
+		local.Output.Schema = source.Output.Schema
 	}
-	source.Logging.Group = cmp.Or(source.Logging.Group, local.Logging.Group) // no update restores the default
+	source.Logging.Group = cmp.Or(source.Logging.Group, local.Logging.Group)
 	p.note("freshness", minor, source.FreshnessSeconds != local.FreshnessSeconds)
 	p.note("logging", minor, source.Logging != local.Logging)
 	p.note("output format", manual, source.Output != local.Output)
 	p.note("destination", kept, source.Destination != local.Destination)
-	p.note("CREATING status", critical, p.Local.Creating && !p.Source.Creating) // a copy waits for its end
+	p.note("CREATING status", critical, p.Local.Creating && !p.Source.Creating)
 	p.note("FAILED status", manual, p.Local.Failed && !p.Source.Failed)
 }

@@ -66,8 +66,9 @@ type Pair struct {
 	Hidden      []string // the settings that could not be compared
 }
 
-// Compare returns a pair for each resource of the source. It does not compare a mirror's active consumers, which a
-// promotion does not affect.
+// Compare returns a pair for each resource of the source. It does not compare a mirror's active consumers, which a promotion does
+// not affect. A consumer's ID differs between the sites, so Compare replaces the source's IDs in each policy with those of the
+// counterparts. It skips the encryption and the policies if an operator has exempted the mirror from them.
 func Compare(source, local Set) []Pair {
 	type key struct{ kind, name string }
 	counterparts := make(map[key]Resource)
@@ -170,8 +171,9 @@ func (p *Pair) keepDenies(source, local Set) {
 	p.note(AdditionalDenies, class, true)
 }
 
-// comparePolicy treats a policy as copyable only between streams with the same ARN. Any other mirror gets only the source's
-// restrictions, which its gateway translates.
+// comparePolicy notes how the two policies differ. A policy is copyable only between streams with the same ARN. Any other mirror
+// gets only the source's restrictions, which its gateway translates. So for such a mirror, only the grants are left to compare:
+// its own grants are kept, and if only the source has grants, an operator must add them by hand.
 func (p *Pair) comparePolicy(sourceSet, localSet Set) {
 	const sourceIP = "aws:sourceip"
 	sameARN, isUnset := haveSameARN(sourceSet, localSet), p.Source.Policy == ""

@@ -2,6 +2,10 @@
 //
 // A definition has only what the API's describe calls return. It refers to functions, delivery roles and encryption keys
 // by name. Their URLs and secrets stay in each site's configuration.
+//
+// The source is the original stream, and local is its mirror at this site. A standby is a consumer of the mirror that starts when
+// the mirror is promoted in a failover. In this package, "a copy" is a run of `mirror create --with-settings`, which copies the
+// source's settings and consumers to the mirror. Each difference has a Class, which says whether a copy removes it.
 package definition
 
 import (

@@ -4,6 +4,17 @@
 //
 // A node leads a shard only in an epoch that it has never adopted before (I4, I6). So each
 // start registers the node again, which increases the epochs of its shards.
+//
+// The package uses these terms:
+//   - A lone node is a cluster of its own, without gossip or peers.
+//   - A disk is a data directory with its disk ID. Raft identifies a voter by its node and its disk. A renewal gives the
+//     directory a new ID, so that the cluster treats it as a new, empty disk (renew.go).
+//   - An old copy is a disk that has gone back in time, as after the restore of a snapshot. It may lack votes and records
+//     that it had acknowledged, so it needs a renewal.
+//   - An incarnation is the number of one registered start of a node (register.go).
+//   - A level is a version of the metadata's stored forms and features. A node that holds an upgrade keeps the cluster's level
+//     from rising, so that a rollback stays possible.
+//   - A successor is a cluster with a new ID that continues a cluster after quorum loss or a restore (successor.go).
 package broker
 
 import (
@@ -180,12 +191,13 @@ func (b *Broker) EnsureStream(ctx context.Context, name string, shards uint32) e
 	}
 }
 
-// replacesVoter reports whether raft is still replacing the vote of a previous disk of this node.
-// That disk first loses its vote, which leaves an even number of voters. Then this server or
-// another one gets a vote.
+// replacesVoter reports whether Raft is still replacing the vote of a previous disk of this node. self is this node's server ID.
+// The replacement has two steps: the previous disk loses its vote, which leaves an even number of voters, and then this server or
+// another one gets a vote. So it is under way while the previous disk votes, and while the number is even and this server has no
+// vote.
 //
-// If this server votes and the number is even, another broker's vote is missing. That broker may be down
-// for a long time, so this is no reason to wait. But with only two voters, no broker may be restarted.
+// If this server votes and the number is even, another broker's vote is missing. That broker may be down for a long time, so this
+// is no reason to wait. The exception is two voters, because a restart of either would lose the quorum.
 func replacesVoter(servers []raftfsm.Server, self string) bool {
 	voters, votes := 0, false
 	for _, s := range servers {

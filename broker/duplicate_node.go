@@ -10,9 +10,9 @@ import (
 	"shardstream/stream"
 )
 
-// A duplicate is another running process of this node, on a copy of the data directory. The process that
-// starts later gives way (I28). Only an answer counts, because gossip and the metadata take a killed
-// process for alive, and its successor must not wait.
+// A duplicate is another running process of this node, on a copy of the data directory. The process that starts later refuses to
+// run (I28). Only a response from the other process proves a duplicate. Gossip and the metadata still show a killed process as
+// alive, and a restart after a kill must not wait for them.
 
 // duplicateTimeout is how long a start at a new address waits if the previous address is silent.
 const duplicateTimeout = 500 * time.Millisecond

@@ -82,7 +82,11 @@ type localMetadata struct {
 	corruption      error // nil if both are intact
 }
 
-// inspectLocalMetadata reads and verifies the metadata on this disk. Corruption is a finding, and not an error.
+// inspectLocalMetadata reads and verifies raft/ and incarnation.json. It returns corruption in local.corruption, and not as an
+// error, because the node may still continue as a new disk.
+//
+// If raft/ lacks the last registration that incarnation.json confirms, raft/ is an old copy. The result then has raft/'s older
+// incarnation, so that the peers recognise the disk as old, and raft/'s list of voters is not used.
 func (b *Broker) inspectLocalMetadata() (local localMetadata, err error) {
 	local.registered, local.corruption = loadIncarnation(b.cfg.DataDir)
 	if local.corruption != nil && !errors.Is(local.corruption, stream.Corrupt) {
@@ -137,8 +141,12 @@ func (b *Broker) serveWhileStarting(local localMetadata) {
 	b.serveGRPC(b.cfg.GRPCListener)
 }
 
-// mustRenewDisk reports whether the node must continue as a new disk, because its metadata is corrupt or the disk
-// is an old copy. It fails if no other voter has the metadata, or if a duplicate runs.
+// mustRenewDisk reports whether the node must continue as a new disk, because its metadata is corrupt or the disk is an old copy.
+// It fails if the metadata is corrupt and no other voter is known to have it, or if a duplicate of this node runs.
+//
+// Only the peers can tell that a disk is an old copy, because they remember its later state. A node with intact metadata does not
+// ask them if it has no Raft state or no cluster yet. Nor does it ask if it has never registered and knows no other voter, unless
+// it comes from a restore.
 func (b *Broker) mustRenewDisk(ctx context.Context, local localMetadata) (bool, error) {
 	self := string(b.identity.NodeID)
 	corrupt, hasOtherVoters := local.corruption != nil, b.recalls.HasOtherVoters(self)

@@ -4,16 +4,18 @@ import (
 	"shardstream/metadata"
 )
 
-// hold describes a node's held upgrade. It is zero if the node holds none.
+// hold describes the upgrade that a node holds: the node keeps the cluster at the previous release's metadata level, so that a
+// rollback stays possible. It is zero if the node holds none.
 //
-// It is a field of incarnation.json. The release of the held level drops it at its start, so
-// a hold begins anew after a rollback to that release.
+// It is a field of incarnation.json. The previous release drops that field when it starts, so a hold begins anew after a
+// rollback.
 type hold struct {
 	Level   uint32 `json:"level"` // with which the node registers
 	SinceMs int64  `json:"since_ms"`
 }
 
-// next returns the hold of a node that wants one, and had h at its previous start.
+// next returns the hold for this start of a node that wants one. h is the hold of its previous start. A finished upgrade leaves
+// nothing to hold, and a hold of the same level keeps its start time.
 func (h hold) next(state *metadata.State, nowMs int64) hold {
 	switch level := state.HeldLevel(); level {
 	case metadata.FeatureLevel:

@@ -32,7 +32,9 @@ func (b *Broker) sweepOnce(ctx context.Context) error {
 	return b.lagCluster()().Assignments().Sweep(ctx, neededByMappings(b.meta.State()))
 }
 
-// neededByMappings returns the argument of assignments.Store.Sweep.
+// neededByMappings returns a function that tells assignments.Store.Sweep which items to keep. The function gets the ID of a
+// mapping or a mirror. Its shard is -1 for an assignment or a mirror's status, and otherwise the shard of a checkpoint. An item
+// is needed while its owner exists, and a checkpoint only until the metadata has forgotten its expired shard.
 func neededByMappings(state *metadata.State) func(mapping string, shard int) bool {
 	streams := make(map[string]uint64)
 	for _, s := range state.Streams() {

@@ -61,7 +61,11 @@ func (b *Broker) raiseToMinLevel(ctx context.Context) error {
 	}
 }
 
-// checkMayRaise returns an error if the cluster is below metadata.MinLevel, and a running broker or this node's hold keeps it there.
+// checkMayRaise returns an error if the cluster is below metadata.MinLevel, and a running broker or this node's hold keeps it
+// there.
+//
+// This node's metadata may be stale, so it asks each peer for the level that the peer serves. If one has MinLevel, the level has
+// already risen. A peer that serves a lower level must run an older release, because this release does not serve below MinLevel.
 func (b *Broker) checkMayRaise(ctx context.Context, state *metadata.State) error {
 	tooOld := metadata.CheckMinLevel(state.Brokers())
 	if tooOld == nil {

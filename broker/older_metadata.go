@@ -13,9 +13,12 @@ import (
 	"shardstream/stream"
 )
 
-// checkMetadataAge finds a raft/ that is older than the record log, as after a restore that has missed a linked
-// journal. Such metadata would give out epochs and replica ids a second time (I4, I8). A node with peers gets
-// the newer metadata from them.
+// checkMetadataAge detects a raft/ that is older than the record log, as after a file restore that has missed a journal behind a
+// symbolic link. Such metadata would give out epochs and replica IDs a second time (I4, I8). The check applies only to a cluster
+// of one broker, because a node with peers gets the newer metadata from them.
+//
+// There are two signs. If a log has a newer epoch than its shard, the start fails. If a log has a replica ID that the metadata
+// has not given out yet, the log moves to trash/, and a note there makes the cluster's status report the loss.
 func (b *Broker) checkMetadataAge(ctx context.Context) error {
 	logs := b.records.Replicas()
 	if len(logs) == 0 || len(b.meta.Servers()) > 1 {

@@ -107,6 +107,8 @@ func (b *Broker) outlastStartingSecond(ctx context.Context) error {
 // If an attempt gets no answer, it may still be applied later. So each attempt names the
 // incarnation that it replaces. Only one attempt can then succeed, and none of them looks like the
 // registration of an older disk.
+//
+// The mark in incarnation.json is saved twice: with the attempted incarnation before the proposal, and as confirmed after it.
 func registerBroker(
 	ctx context.Context, c *link.Control, logger *slog.Logger, cfg Config, frame uint64, broker *pb.Broker,
 ) (incarnationMark, error) {
@@ -219,8 +221,9 @@ func (m incarnationMark) save(dir string) error {
 	return nil
 }
 
-// lastIncarnation returns the incarnation that this disk reports as its last: known, if this disk attempted
-// that incarnation, and otherwise m.Confirmed.
+// lastIncarnation returns the incarnation that this disk reports as its last, given the incarnation that the metadata knows. If
+// the two are equal, the disk keeps its replicas. The metadata's incarnation counts if this disk has attempted it, because the
+// process may have crashed before it could save the confirmation.
 func (m incarnationMark) lastIncarnation(known uint64) uint64 {
 	if known == m.Attempted {
 		return known

@@ -120,9 +120,10 @@ func needed(state *metadata.State, node stream.NodeID) bool {
 	return false
 }
 
-// willRelease reports whether a stopping member must wait until the shard's leader removes it. With a
-// spare, the other members may lack records that this member has. At min-in-sync, another replica must
-// catch up first.
+// willRelease reports whether a stopping member of a shard's in-sync set must wait until the shard's leader has removed it from
+// that set. There are two reasons. With a spare (--acknowledge two), the other members may lack committed records that this
+// member has. And at the minimum of in-sync replicas, puts need this member until another replica has caught up, which is worth a
+// wait only if a live node has such a replica.
 func willRelease(state *metadata.State, shard *pb.Shard) bool {
 	if shard.Spare > 0 && shard.Leader != 0 {
 		return true

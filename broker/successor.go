@@ -59,6 +59,7 @@ type recoveryService struct {
 	writing sync.Mutex // held while Refound writes its order
 }
 
+// Inspect describes this node's disk and its view of the cluster. It works without a Raft leader.
 func (s *recoveryService) Inspect(context.Context, *pb.InspectRequest) (*pb.InspectResponse, error) {
 	group := s.group.Load()
 	if group == nil {
@@ -86,6 +87,9 @@ func nodesOf(servers []string) (nodes []string) {
 	return nodes
 }
 
+// Refound orders this node to move to a successor. It saves the order and fails the node with ErrRestart, because the move
+// replaces the files of open stores. It refuses if the disk has changed since the operator's inspection, or if Raft has a leader
+// again.
 func (s *recoveryService) Refound(ctx context.Context, req *pb.RefoundRequest) (*pb.RefoundResponse, error) {
 	const op = "broker.Refound"
 	s.writing.Lock()
@@ -157,6 +161,8 @@ func (b *Broker) moveToSuccessor() error {
 	return errors.Join(os.Remove(path), durable.SyncDir(dir))
 }
 
+// seedSuccessor writes the successor's first Raft state to dir. It derives that state from the metadata on this disk, and makes
+// this node the only voter.
 func (b *Broker) seedSuccessor(dir string, next identity.Identity) error {
 	state, err := raftfsm.Replay(b.raftDir())
 	if err != nil {

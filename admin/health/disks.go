@@ -17,6 +17,7 @@ const forecastFrom = 0.10
 const makeRoom = "enlarge the disk, add brokers and rebalance, or delete old records (shardstream stream trim NAME --before TIME)"
 
 // DiskUsage describes the space that a broker has for replicas.
+// Its field evicts means that the broker is dropping archived records to make room, so that a high usage alone is no problem.
 type DiskUsage struct {
 	Capacity         int64        `json:"capacityBytes"` // the broker refuses puts when Used reaches this
 	Used             int64        `json:"usedBytes"`

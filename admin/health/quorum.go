@@ -18,7 +18,7 @@ import (
 )
 
 // This file diagnoses a cluster that has lost its Raft quorum, and moves its disks to a successor: a cluster with a new ID. The
-// founder is the broker with the newest metadata, which becomes the successor's first metadata.
+// founder is the broker with the newest metadata. The successor starts from that metadata.
 
 // DiskState is what a broker's disk has of the cluster.
 type DiskState string

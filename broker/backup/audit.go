@@ -59,7 +59,9 @@ func (c *creator) audit(ctx context.Context) (err error) {
 	return err
 }
 
-// auditPage checks the objects that follow a position, and returns them with the next position.
+// auditPage lists one page of objects after a position, and returns them with the next position. The keys of a directory sort by
+// offset or pack number. So in each directory, the page covers the numbers between the two positions, and each wanted number in
+// that range without a readable object is missing. After the last page, the next position is empty, and the range has no end.
 func (c *creator) auditPage(ctx context.Context, dirs map[string]audited, at auditPosition) (next auditPosition, _ []bucket.Object, _ error) {
 	objects, more, err := bucket.ListSome(ctx, c.bucket, recordsDir+c.series+"/", at.After, auditedObjects)
 	if err != nil {
@@ -79,7 +81,9 @@ func (c *creator) auditPage(ctx context.Context, dirs map[string]audited, at aud
 	return next, objects, nil
 }
 
-// reachedIn returns the number below which a directory is checked. For the empty position, it returns ifEmpty.
+// reachedIn returns the number below which the audit has checked a directory at this position: all numbers of a directory that
+// sorts before the position, and none of a later one. The empty position is both the start and the end of a pass, so the caller
+// says with ifEmpty what it means.
 func (a auditPosition) reachedIn(dir string, ifEmpty uint64) uint64 {
 	switch {
 	case a.After == "":
@@ -173,8 +177,12 @@ func (c *creator) losePacks(id stream.StreamID, numbers spans) {
 	c.damaged.Store(packsDir(c.series, id), true)
 }
 
-// forgetLostPacks removes the chunks of a stream's lost packs from the inventory. It reads the tables of all other packs.
-// A full audit always does, because overlapping runs use the same numbers, so that a listing can't show every loss.
+// forgetLostPacks removes the chunks of a stream's lost packs from the inventory, so that the run copies them again. The manifest
+// does not say which chunks a pack had. So the function reads the tables of all remaining packs, and forgets each offset that is
+// neither in one of them nor in a loose chunk.
+//
+// A full audit does this even without a known loss. Overlapping runs can give two packs the same number, so a listing can show a
+// number although one of its packs is gone.
 func (c *creator) forgetLostPacks(ctx context.Context, parts []*part) error {
 	id := parts[0].Shard.Stream
 	set := c.have.packsOf(id)

@@ -134,7 +134,7 @@ func unlessLost(err error) error {
 	return err
 }
 
-// add appends a backup to a series, and returns the series.
+// add appends a backup to the series with an ID, which it creates if necessary.
 func (c *catalog) add(id, name string) {
 	s := c.find(id)
 	if s == nil {
@@ -166,6 +166,8 @@ type Choice struct {
 	Until  time.Time
 }
 
+// resolve returns the name of the chosen backup. It refuses to choose between several series. Its last line turns the index -1,
+// which means that no backup reaches Until, into that of the newest backup.
 func (o Choice) resolve(ctx context.Context, b bucket.Bucket) (string, error) {
 	names, err := Names(ctx, b)
 	switch {

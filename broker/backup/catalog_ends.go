@@ -65,7 +65,8 @@ func lastLabels(ctx context.Context, b bucket.Bucket) (labels []bucket.Object, _
 	}
 }
 
-// lastLabel looks back in growing steps, because a bucket lists only forward. Its result is empty if there is no label.
+// lastLabel returns a series' newest label, or the zero value. A bucket lists only forward, so lastLabel lists the last 4 hours,
+// and then ever longer periods until one has a label. The last period covers all times.
 func lastLabel(ctx context.Context, b bucket.Bucket, series string) (last bucket.Object, _ error) {
 	dir := labelOf(series, "")
 	for _, hours := range []time.Duration{4, 2 * 24, 16 * 24, 128 * 24, 200 * 365 * 24} {
@@ -84,7 +85,8 @@ func lastLabel(ctx context.Context, b bucket.Bucket, series string) (last bucket
 	return last, nil
 }
 
-// readOldest returns a catalog of the backups up to the first one from a time on that the first of some series has.
+// readOldest returns a catalog of the oldest backups. It ends with the first backup of series[0] that is not older than from, or
+// with that series' last backup. It has the labels of the other series too, so that it need not read their manifests.
 func readOldest(ctx context.Context, b bucket.Bucket, series []string, from time.Time) (*catalog, error) {
 	labels, err := listThrough(ctx, b, labelOf(series[0], ""), from.UTC().Format(nameLayout))
 	if err != nil || len(labels) == 0 {

@@ -98,17 +98,21 @@ func (p *part) findLoose(ctx context.Context, b bucket.Bucket, dir string, offse
 	return best, found, nil
 }
 
-// accepts reports whether the part may use a loose chunk outside the holes that it lists. A later run stores an
-// empty chunk if the cluster has lost records whose chunk is unreadable. That must not hide these records from this part.
+// accepts reports whether the part may use a loose chunk outside the holes that it lists. It rejects an empty chunk, which marks
+// a hole: a later run stores one if the cluster has lost records whose chunk is unreadable, and that must not hide the records
+// from this earlier backup. The exception is a part without pins. It comes from a release that did not list holes, so only the
+// empty chunks show them.
 func (p *part) accepts(c object) bool { return !c.isHole() || len(p.Pins) == 0 }
 
-// acceptsPacked reports whether the part may use a chunk of a pack.
+// acceptsPacked reports whether the part may use a chunk of a pack. A chunk that ends after PinnedFrom must be pinned, because a
+// copy of the cluster may have written another chunk for the same offsets.
 func (p *part) acceptsPacked(c piece) bool {
 	return c.era == p.Era && (c.To <= p.PinnedFrom || slices.Contains(p.Pins, c.CRC))
 }
 
-// prefers reports whether x is a better chunk than y for an offset that both have. A newer chunk is
-// usually the replacement of an unreadable one.
+// prefers reports whether x is a better chunk than y for an offset that both have. In this order, it prefers a chunk that has
+// records, that is not in cold storage, that is pinned, that is newer, and that is longer. A newer chunk is usually the
+// replacement of an unreadable one.
 func (p *part) prefers(x, y object) bool {
 	if x.isHole() != y.isHole() {
 		return y.isHole()

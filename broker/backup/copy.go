@@ -19,8 +19,10 @@ import (
 // chunkBytes is the unpacked size at which a chunk is complete. Tests lower it.
 var chunkBytes = 4 << 20
 
-// copyAll stores the records of the parts that the bucket lacks. The part of an unreadable shard ends
-// with what the bucket has.
+// copyAll stores the records of the parts that the bucket lacks. The part of an unreadable shard ends with what the bucket has.
+//
+// It first corrects the inventory, by dropping the packs that are obsolete or lost and the holes that have records again. Then it
+// copies the gaps of each part. A first backup and the ledgers get only loose chunks.
 func (c *creator) copyAll(ctx context.Context, view *metadata.View, parts []*part) error {
 	streams := byStream(parts)
 	err := each(ctx, streams, func(ctx context.Context, parts []*part) error {
@@ -61,7 +63,11 @@ func isLedger(view *metadata.View, p *part) bool {
 	return metadata.IsLedger(view.Stream(uint64(p.Shard.Stream)).Stream)
 }
 
-// copyPart copies only the ranges that the bucket lacks, because the cluster may have lost other records since.
+// copyPart copies the ranges of a part that the bucket lacks. It leaves the other ranges alone, because the cluster may have lost
+// their records since. k is nil if the part gets only loose chunks.
+//
+// If the shard is unreadable, the part gets an omission, and ends at the first offset that the bucket lacks. A ledger can't end
+// at an arbitrary offset, so it falls back to the entries of the last backup.
 func (c *creator) copyPart(ctx context.Context, k *packer, p *part, ledger bool) (err error) {
 	s := c.have.of(p)
 	next, to := s.held.firstGap(p.Start, p.End)
@@ -108,8 +114,8 @@ func (c *creator) dropMendedHoles(ctx context.Context, shard *pb.Shard, p *part)
 	}
 }
 
-// usePrevious gives a ledger's part the entries that the last backup has, or none. Other entries may not
-// be a whole state.
+// usePrevious gives a ledger's part the range of entries that the last backup has, or no entries if the bucket lacks some of
+// them. Another range might not replay to a complete state.
 func (s *stock) usePrevious(p *part) {
 	p.Start, p.End = s.previous.Start, s.previous.End
 	if s.held.reach(p.Start) < p.End {
@@ -117,8 +123,13 @@ func (s *stock) usePrevious(p *part) {
 	}
 }
 
-// copy stores a part's records from next up to end, and returns the offset that it has reached. If the
-// shard's start passes the copy, copy moves the part's start, and returns that.
+// copy stores a part's records from next up to end, and returns the offset that it has reached. It collects batches in an open
+// chunk, which it stores at chunkBytes, at a hole, at the end, and if the shard becomes unreadable. Each hole gets an empty
+// chunk.
+//
+// Expiry or a trim can move the shard's start beyond next. copy then moves the part's start there, and returns that offset. The
+// exception is a start up to p.holeEnd, because keepLost has extended the part on purpose. If a ledger's start moves, a
+// compaction has replaced its entries, so the part's end moves to the ledger's present end, to include the new state.
 func (c *creator) copy(ctx context.Context, k *packer, p *part, next, end uint64, ledger bool) (_ uint64, err error) {
 	// The open chunk has the offsets [stored, next).
 	stored := next

@@ -256,8 +256,9 @@ func (c *creator) knownStart(view *metadata.View, p *part) uint64 {
 	return max(c.have.of(p).previous.Start, shardOf(view, p.Shard).GetArchive().GetStart())
 }
 
-// keepLost moves a part's start back if it follows records that the cluster has lost, and that the
-// bucket has. Those records stay in the backups until they expire.
+// keepLost moves a part's start back if the shard's start follows records that the cluster has lost, and that the bucket still
+// has. Those records stay in the backups until they expire. It walks the bucket's chunks below the start, and stops at the first
+// chunk with an unexpired record. That becomes p.Start, and the shard's own start becomes p.holeEnd.
 func (c *creator) keepLost(ctx context.Context, view *metadata.View, p *part) error {
 	s, start := view.Stream(uint64(p.Shard.Stream)).Stream, p.Start
 	endsHole := func(r *pb.Recovery) bool { return !r.BehindEnd && r.Start < start && start <= r.End }
@@ -296,8 +297,9 @@ func (p *part) emptyIfGone(err error) error {
 	return err
 }
 
-// match returns one part for each shard of a newer view. A closed shard's part reaches its final
-// offset, because the records of its children must not come before an omission.
+// match returns one part for each shard of a newer view, with the offsets of the located part if there is one. The part of a
+// closed shard reaches its final offset. Otherwise the backup could have records of a child shard, and lack earlier ones of its
+// parent.
 func match(view *metadata.View, located []*part, ledgers bool) []*part {
 	known := make(map[stream.ShardID]*part)
 	for _, p := range located {

@@ -17,7 +17,8 @@ const (
 	maxSkipped = 31
 )
 
-// backoff spares a run most attempts to compress a stream that does not compress. They would take half of its CPU time.
+// backoff spares a run most attempts to compress a stream that does not compress, which would take half of its CPU time. After
+// each failed attempt in a row, it skips more chunks: 1, 3, 7, and so on up to maxSkipped. A success resets it.
 type backoff struct {
 	mu    sync.Mutex
 	pause int // the chunks to skip after the last attempt

@@ -26,6 +26,8 @@
 // name has a random suffix (history.go). Nobody can tell production from its copy, so no cluster is
 // refused, a run changes only its own series, and a restore does not choose between series that have
 // diverged (catalog.go).
+// A hole is a range of offsets whose records the cluster has lost. An omission is the end of a part that the run could not read.
+// A pin is the checksum of one of a part's newest chunks, and a tip describes the last record of a chunk (stock.go).
 package backup
 
 import (

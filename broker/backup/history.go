@@ -26,8 +26,13 @@ type divergence string
 
 func (d divergence) Error() string { return string(d) }
 
-// chooseSeries finds the series that the cluster continues, or starts one. It refuses a bucket that
+// chooseSeries finds the series that the cluster continues, or starts one, and loads its inventory. It refuses a bucket that
 // belongs to an unrelated cluster.
+//
+// A run announces its backup by storing the series and the name in the cluster's note for the location. So the first candidate is
+// the series in that note, or else the one that has the cluster's ID as its name. The other series of this cluster ID follow,
+// unless the note shows that another copy of the cluster has announced them. The run continues the first candidate from which the
+// cluster has not diverged.
 func (c *creator) chooseSeries(ctx context.Context, all *catalog, view *metadata.View) (warnings []string, err error) {
 	if err := all.admit(view.Cluster); err != nil {
 		return nil, err
@@ -145,8 +150,12 @@ func compareMetadata(s *series, now *metadata.View) error {
 	return nil
 }
 
-// differs reports whether the shard lacks the last record of a chunk. It uses the archive only if the
-// metadata does not decide, and only while the archive answers.
+// differs reports whether the shard lacks the last record of a chunk, or has another record at its offset. The record's arrival
+// time tells the two apart.
+//
+// If the metadata has the same end and time for the closed shard or its archive, no read is needed. Otherwise differs reads the
+// record. If the record is archived and the archive does not respond, the backup must not fail for that. The record then differs
+// only if the tip is newer than the archive's last record.
 func (c *creator) differs(ctx context.Context, shard *pb.Shard, tip tip) (differs bool, err error) {
 	read := func(ctx context.Context) error {
 		r, err := c.source.Read(ctx, metadata.ShardID(shard), tip.End-1, 1)

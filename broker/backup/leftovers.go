@@ -19,7 +19,8 @@ import (
 // interrupted backup, and compares them with the cluster, because a copy of the cluster may have written them.
 
 const (
-	// watchedRuns is for how many runs an unknown run may still be writing.
+	// watchedRuns is how many runs a manifest lists. An unknown run that began after the oldest of them may still be writing, so
+	// its objects are examined. Earlier unknown runs are ignored.
 	watchedRuns = 4
 	// watchedPacks is how many of a stream's last pack numbers an unknown run may have used too.
 	watchedPacks = 64
@@ -31,7 +32,8 @@ func newRunName() string {
 
 func runsOf(series string) string { return runsDir + series + "/" }
 
-// watchedSince returns the run after whose start the runs that the manifest does not know matter.
+// watchedSince returns the name of the oldest run that the manifest lists, or "" if it lists fewer than watchedRuns. Only the
+// unknown runs with a later name can have leftovers that matter. Names sort by the runs' start times.
 func (m *manifest) watchedSince() string {
 	if len(m.Runs) < watchedRuns {
 		return ""
@@ -86,6 +88,8 @@ func (c *creator) findLeftovers(ctx context.Context, parts []*part) error {
 	})
 }
 
+// findLooseLeftovers adopts the loose chunks that follow the last backup's end of a shard. It begins its listing at the pinned
+// chunks, so that the comparison with the cluster also sees the rival chunks for those offsets.
 func (c *creator) findLooseLeftovers(ctx context.Context, p *part) error {
 	s, dir := c.have.of(p), p.dir(c.series)
 	old := s.previous
@@ -109,7 +113,8 @@ func (c *creator) findLooseLeftovers(ctx context.Context, p *part) error {
 	return nil
 }
 
-// adopt notes a leftover. The backup uses it only from an offset on.
+// adopt notes a leftover for the comparison with the cluster. The backup uses its records from the offset from on, unless the
+// chunk is in cold storage.
 func (s *stock) adopt(o object, from uint64, isLoose bool) {
 	s.see(o)
 	if from < o.To && !o.Cold() {
@@ -118,8 +123,8 @@ func (s *stock) adopt(o object, from uint64, isLoose bool) {
 	}
 }
 
-// findNewStream finds the chunks of a stream that the last backup lacks. Chunks from before that backup
-// do not count, because Prune relies on that.
+// findNewStream adopts the chunks of a stream that the last backup lacks. It ignores the chunks that were written before that
+// backup, because Prune assumes that no later backup uses them (see the rule in prune.go).
 func (c *creator) findNewStream(ctx context.Context, parts []*part) error {
 	var since time.Time
 	if c.last != nil {
@@ -145,7 +150,9 @@ func (c *creator) findNewStream(ctx context.Context, parts []*part) error {
 	return nil
 }
 
-// findPackedLeftovers finds the packs of a stream that unknown runs have written since a time.
+// findPackedLeftovers finds the packs of a stream that unknown runs have written since a time. It adopts the packs whose numbers
+// follow those of the last backup. A pack with an earlier number comes from a run that overlapped a known one, and its chunks
+// serve only for the comparison with the cluster.
 func (c *creator) findPackedLeftovers(ctx context.Context, parts []*part, since time.Time) error {
 	id := parts[0].Shard.Stream
 	set := c.have.packsOf(id)

@@ -11,10 +11,13 @@ import (
 // A size limit counts an archived stream's records with the size of their chunks. In a restored log, they can be many times
 // larger. So a restore saves the size with which they count, which is about that of the backup's chunks (metadata.RestoredSize).
 
-// restoredShare is the most of its limit that a restored stream counts as. The limit had omitted each shard's oldest chunk.
+// restoredShare is the largest share of its size limit that a restored stream counts as. The limit had not counted each shard's
+// oldest chunk, so the stream's full size could exceed the limit.
 const restoredShare = 0.96
 
-// keepLimitSizes adds the sizes for the shards that need one to the archives of a restore.
+// keepLimitSizes adds an entry to archives for each shard that is restored to a log, and whose stream's size limit should count
+// it with the size of its chunks. That applies to a stream that was archived, and to one whose logs exceeded the limit while it
+// waited for an upload. Counted with the size of its logs, such a stream could be trimmed right after the restore.
 func (k *Backup) keepLimitSizes(ctx context.Context, archives map[stream.ShardID]*pb.ShardArchive) error {
 	limited := make(map[*pb.Stream][]*part)
 	for _, p := range k.parts {

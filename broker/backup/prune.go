@@ -14,9 +14,14 @@ import (
 	"shardstream/stream"
 )
 
-// Prune does not read all backups that it keeps, because of this rule: a backup uses only what the backup that it
-// continues uses, the offsets and pack numbers after those, and objects that were written after that backup. So the oldest
-// backup that stays decides about all older objects, together with a few that follow it (keepFollowers).
+// This file deletes old backups, and then the objects that only they have used.
+//
+// Prune does not read all the backups that it keeps. It relies on this rule: a backup uses only what its predecessor uses, the
+// offsets and pack numbers after those, and objects that were written after its predecessor. So the oldest backup that stays
+// decides about all older objects, together with a few backups that follow it (keepFollowers).
+//
+// Prune has three steps. choose finds the backups to delete, and what the others need. plan finds the directories in which
+// objects may become unused, so that Prune need not list the whole series. remove deletes the manifests and those objects.
 
 const (
 	// maxCompared is the most deleted backups that Prune reads to learn where objects have become unused. With more, it lists the series.
@@ -148,7 +153,9 @@ func (r *pruner) keep(m *manifest, andLater bool) {
 	}
 }
 
-// choose finds the backups to delete, and what the others need.
+// choose finds the backups to delete, and what the others need. It keeps the backups from the time before on, and at least the
+// newest one. If the newest backup has omissions, it goes back through the earlier ones, and for each omitted shard also keeps
+// the last backup that has no omission there.
 func (r *pruner) choose(ctx context.Context, all *catalog, newest *manifest, before time.Time) error {
 	// A recent manifest that is lost may be of this series.
 	names := slices.DeleteFunc(slices.Clone(all.names), func(name string) bool {
@@ -193,8 +200,9 @@ func (r *pruner) choose(ctx context.Context, all *catalog, newest *manifest, bef
 	return nil
 }
 
-// keepFollowers keeps what the backups after the oldest one use, up to the first that continues a kept backup. The others
-// began before the oldest had ended, so they may have records that were trimmed or purged while it ran.
+// keepFollowers keeps what the backups after the oldest kept one use, up to the first whose predecessor is kept. The backups
+// before that one began before the oldest had ended, and continue a deleted backup. So they may have records that were trimmed or
+// purged while the oldest ran. The last name in a manifest's Runs is its own run, and the one before it is its predecessor's.
 func (r *pruner) keepFollowers(ctx context.Context, name string, oldest *manifest) error {
 	keptRuns := slices.Clone(oldest.Runs[max(0, len(oldest.Runs)-1):])
 	for label, err := range list(ctx, r.bucket, labelOf(r.series, ""), labelOf(r.series, name)) {
@@ -218,7 +226,9 @@ func (r *pruner) keepFollowers(ctx context.Context, name string, oldest *manifes
 	return nil
 }
 
-// plan finds where objects become unused, also those of an interrupted call.
+// plan sets r.searches, by comparing the manifests to delete with the needs. It adds the searches that an interrupted call has
+// left in a label (see remove). If a manifest or such a label is unreadable, or there are too many manifests, it searches the
+// whole series.
 func (r *pruner) plan(ctx context.Context, all *catalog) error {
 	searchAll := func() { r.searches[recordsDir+r.series+"/"] = unbounded }
 	for _, label := range all.labels[r.series] {
@@ -360,6 +370,9 @@ func withoutNested(prefixes []string) (outer []string) {
 	return outer
 }
 
+// isUnused reports whether Prune may delete an object: it has records or is a temporary file, no remaining backup needs its
+// offsets or its pack number, and it is older than r.newerStay. For a temporary file, and in a directory that neither the oldest
+// kept backup nor a search names, only the object's time protects it. The limit is then earlier by storeClockSlack.
 func (r *pruner) isUnused(o bucket.Object) bool {
 	dir, s, _ := spanOf(o)
 	isKnown := r.ofOldest[dir] != nil || r.searches[dir] > 0 || r.searches[parentOf(dir)] > 0

@@ -16,8 +16,15 @@ import (
 // maxLinger is how long a shared pack may keep a chunk that has left the stream, for the sake of its other chunks.
 const maxLinger = 2 * time.Hour
 
-// releasePacks removes the packs of a stream that the new backup does not need from the inventory, so that Prune can delete
-// them with the earlier backups. It stops after the first base of which it keeps a pack.
+// releasePacks removes the packs of a stream that the new backup does not need from the inventory, so that Prune can delete them
+// with the earlier backups. It does nothing if no part's start or era has changed since the last run.
+//
+// A chunk is obsolete if it lies before its part's start, or belongs to an earlier era. A pack with only obsolete chunks is
+// released. If a pack has both a chunk that has left the stream and one that stays beyond maxLinger, its remaining chunks become
+// loose chunks, and the pack is released too.
+//
+// A pack's base is the backup that its run has continued (pack.go). Packs become obsolete in the order of their bases, so the
+// scan stops after the first base of which it keeps a pack.
 func (c *creator) releasePacks(ctx context.Context, view *metadata.View, parts []*part) error {
 	id := parts[0].Shard.Stream
 	set, starts := c.have.packsOf(id), fingerprint(parts)
@@ -74,7 +81,8 @@ func (c *creator) releasePacks(ctx context.Context, view *metadata.View, parts [
 	return nil
 }
 
-// unpack stores the pieces of a pack as loose chunks.
+// unpack stores the pieces of a pack as loose chunks. It skips a piece that needs a pin and has none, because the backup does not
+// use that piece (see acceptsPacked).
 func (c *creator) unpack(ctx context.Context, p *pack, byNumber map[uint32]*part) error {
 	if err := p.readPieces(ctx, c.bucket); err != nil {
 		return err

@@ -166,6 +166,9 @@ func shardOf(m *metadata.View, id stream.ShardID) *pb.Shard {
 	return nil
 }
 
+// atLeader runs a call at a shard's leader, and retries it with fresh metadata. It returns ErrUnreadable after patience. Once one
+// shard has been unreadable, it waits only for shortPatience, and not at all for an offline shard. A running download from the
+// archive restarts the wait.
 func (c *Cluster) atLeader(ctx context.Context, id stream.ShardID, call func(context.Context, pb.DataClient) error) error {
 	var v *health.View
 	for began := time.Now(); ; {

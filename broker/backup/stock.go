@@ -63,6 +63,8 @@ func stockOf(p *part) *stock {
 	return s
 }
 
+// dropOldPins keeps the earlierPins pins with the highest ends. It raises pinnedFrom to the end of the dropped ones, so that
+// their chunks count without a pin.
 func (s *stock) dropOldPins() {
 	slices.SortStableFunc(s.pins, func(x, y pin) int { return cmp.Compare(x.end, y.end) })
 	if n := len(s.pins) - earlierPins; n > 0 {
@@ -71,7 +73,8 @@ func (s *stock) dropOldPins() {
 	}
 }
 
-// see notes a chunk for the comparison with the cluster.
+// see notes a chunk's tip for the comparison with the cluster. It replaces the tip of the chunk that this one continues, and
+// keeps only the highest tipsCompared tips.
 func (s *stock) see(c object) {
 	s.tips = slices.DeleteFunc(s.tips, func(t tip) bool { return t.End == c.From || t == tipOf(c) })
 	s.tips = append(s.tips, tipOf(c))
@@ -129,7 +132,8 @@ type shardEra struct {
 	era   uint32
 }
 
-// newInventory returns what a backup says that the bucket has. last may be nil.
+// newInventory returns what a backup says that the bucket has. last may be nil. It omits a part that has records but no pins.
+// Such a part comes from a release that did not list holes, so the run must find its chunks in the bucket.
 func newInventory(last *manifest) *inventory {
 	v := &inventory{stocks: make(map[shardEra]*stock), packs: make(map[stream.StreamID]*packSet)}
 	if last == nil {

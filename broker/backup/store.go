@@ -45,10 +45,14 @@ func (c *creator) put(ctx context.Context, key string, content []byte) error {
 	return nil
 }
 
-// store stores the batches of a part's offsets [from, to). k is nil if the part gets only loose chunks.
+// store stores the batches of a part's offsets [from, to) as one chunk. k is nil if the part gets only loose chunks.
 //
-// Only a chunk that continues the last backup goes into a pack. So a stream's packs have each shard's chunks
-// in order, and become obsolete in the order of their bases.
+// Only a new chunk goes into a pack: one that follows all offsets in the bucket, and whose last record arrived after the last
+// backup, give or take clockSlack. So a stream's packs have each shard's chunks in order, as a walk needs them, and become
+// obsolete in the order in which they were written, as releasePacks assumes. Holes and repairs become loose chunks.
+//
+// A small chunk shares a pack only if it ends its part. A shared pack gets its number when it is complete, so a later chunk of
+// the same shard could get a lower number.
 func (c *creator) store(ctx context.Context, k *packer, p *part, from, to uint64, batches []stream.Batch) (err error) {
 	var loan rpc.Loan // new memory for each chunk would cost more than the copy into it
 	defer loan.Return()
@@ -63,7 +67,7 @@ func (c *creator) store(ctx context.Context, k *packer, p *part, from, to uint64
 	switch {
 	case isLoose:
 		err = c.put(ctx, p.dir(c.series)+open.Name(), content)
-	case size < smallChunk && to >= p.End: // a shared pack gets its number late, so no chunk of the shard may follow
+	case size < smallChunk && to >= p.End:
 		err = k.share(ctx, p, open, content, &loan)
 	default:
 		err = k.write(ctx, describeSingle(p, open), content)

@@ -59,8 +59,9 @@ func (e missingError) Error() string {
 	return fmt.Sprintf("no object has the records of shard %s from offset %d on", e.Shard, e.next)
 }
 
-// run visits the chunks of the parts. It reads each pack once, for all parts of the pack's stream. Loose chunks
-// fill the gaps between the packs' chunks.
+// run visits the chunks of the parts in three phases. First it reads the loose chunks with which each part begins. Then it reads
+// each pack once, for all parts of the pack's stream, and fills the gaps between the packs' chunks with loose chunks. Last it
+// reads the remaining loose chunks, and fails with a missingError if they do not complete a part.
 func (w walk) run(ctx context.Context, parts []*part) error {
 	cursors := make([]*cursor, len(parts))
 	packed := make(map[stream.StreamID][]*cursor)
@@ -91,6 +92,8 @@ func (w walk) run(ctx context.Context, parts []*part) error {
 }
 
 // readLoose advances a cursor to an offset, as far as the chunks in its shard's directory reach.
+// findLoose finds the first chunk, which may begin far before the cursor. One listing from there yields the following chunks. If
+// the listing has a gap, the search begins again, and marks the cursor as stuck if it finds nothing.
 func (w walk) readLoose(ctx context.Context, c *cursor, to uint64) error {
 	dir := c.dir(w.series)
 	isBehind := func() bool { return c.next < min(to, c.End) }

@@ -75,8 +75,16 @@ type Guard struct {
 	IsRestoring func(streamID uint64) bool
 }
 
-// Authorize refuses a call that the role of the caller's certificate does not allow. It logs each
-// refusal and each change by an operator. request is nil for a streaming call.
+// Authorize refuses a call that the role of the caller's certificate does not allow. It logs each refusal and each change by an
+// operator. request is nil for a streaming call. Unless TLS is required, a caller without a certificate may make any call.
+//
+// The table callers has the roles of each method, with these exceptions that depend on the request:
+//   - Only operators may propose the commands of controller.ForOperators. Any role may note a backup, and both gateways and
+//     operators may propose the commands of isForOwners.
+//   - An operator may append records, but only to streams that are being restored.
+//   - Only gateways may create, change or delete lease tables.
+//   - Only gateways may send a lease request that could reveal a checkpoint's content, which can quote records
+//     (checkpoints.Probes).
 func (g Guard) Authorize(ctx context.Context, method string, request any) error {
 	if !g.hasToken(ctx) {
 		return status.Error(codes.PermissionDenied, "this server has access keys, so its operator port serves only the user that runs it: "+

@@ -122,6 +122,8 @@ func (s *Service) Gateways() (all []*pb.GatewayReport) {
 }
 
 // Tunnel copies bytes between the caller and a broker of this cluster, until one of the three stops.
+// The caller's first message is the broker's address, and an empty reply confirms the connection. The address must be in the
+// metadata, so that the relay is no open proxy.
 func (s *Service) Tunnel(tunnel grpc.BidiStreamingServer[pb.Payload, pb.Payload]) error {
 	const op = "broker.Tunnel"
 	first, err := tunnel.Recv()

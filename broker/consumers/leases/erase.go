@@ -16,7 +16,13 @@ import (
 // erasePoll is well below the pause between a purge and its erasure, so that one erasure serves the records and the texts.
 const erasePoll = 500 * time.Millisecond
 
-// eraseTrimmed erases the trimmed entries of this broker's replica of the ledger whenever its first entry asks for that, until ctx ends.
+// eraseTrimmed erases trimmed entries from this broker's replica of the ledger, until ctx ends. A trim alone can leave their
+// bytes on the disk, and they may have error texts that quote records (texts.go).
+//
+// After a trim, the replica's first entry is the first one of a compaction. Its EraseBelow is the offset below which entries must
+// be erased, and later compactions repeat the value. So the loop reads that entry whenever the replica's start moves, and erases
+// if the value has risen. For a replica that it sees for the first time, it erases only if the value is the first entry's own
+// offset.
 func (s *Service) eraseTrimmed(ctx context.Context) {
 	var seen *recordlog.Replica
 	var start, erased stream.Offset // of seen: its start at the last look, and the offset below which it needs no erasure

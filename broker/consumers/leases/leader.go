@@ -18,11 +18,12 @@ import (
 
 // These limits bound the memory and the ledger (L3).
 const (
-	// maxWaiting limits the requests that have not run. Each counts its encoded size plus callOverhead.
-	// A caller may hold as much as stays free.
+	// maxWaiting limits the bytes of the requests that have not run. Each counts its encoded size plus callOverhead. A caller's
+	// own waiting bytes count twice, so it can take at most half of what the others leave, and can't lock them out.
 	maxWaiting   = 32 << 20
 	callOverhead = 1 << 10
-	// maxWait stands for the deadline of a call, which a shared stream does not carry. It is below the gateway's default.
+	// maxWait is how long a call may wait before it is refused. It stands in for the call's deadline, which the calls on a shared
+	// gRPC stream lack. It is below the gateway's default deadline.
 	maxWait = 8 * time.Second
 
 	// An entry takes no more calls once they have reached one of these limits.
@@ -268,9 +269,9 @@ func (l *leader) expire(entry *pb.LeaseEntry) bool {
 	return len(changes) > 0
 }
 
-// compact puts the next part of a compaction into an empty entry, and reports whether it did. A
-// compaction begins when the ledger has doubled, so a replay reads about one to four times the store.
-// A stale text begins one too.
+// compact puts the next part of a compaction into an empty entry, and reports whether it did. A compaction begins when the ledger
+// has doubled, so a replay reads about one to four times the store. It also begins if the ledger has a hole (see
+// ledger.Writer.HasHole), or if old entries have an error text that must be erased (texts.go).
 func (l *leader) compact(entry *pb.LeaseEntry) bool {
 	if l.compaction == nil {
 		if l.growth < max(minGrowth, l.dumped) && !l.log.HasHole() && !l.texts.mustErase() {

@@ -1,6 +1,10 @@
 // Package leases serves the lease store while this node leads its ledger. Package leasestore evaluates the
 // calls. This package orders them, and answers each one after the commit of a ledger entry, so a
 // deposed leader can't even answer a read (L1, L2).
+//
+// The lease store holds the tables in which consumer libraries keep their leases and checkpoints. Its state is in the leader's
+// memory, and its ledger is an internal stream of changes from which a new leader rebuilds that state. A compaction writes the
+// whole state to the ledger again, so that the earlier entries can be trimmed.
 package leases
 
 import (

@@ -108,7 +108,9 @@ func (s *Leaders[L]) lead(ctx context.Context, id uint64) {
 	}
 }
 
-// leadEpoch serves a ledger in its current epoch. It always returns an error.
+// leadEpoch serves a ledger in its current epoch. It always returns an error. It subscribes to the changes of the ledger, and of
+// a queue's stream, before it reads the metadata for the Leader, so that it misses none. If the queue has another stream by then,
+// it returns ErrNotLeader, and the caller starts again.
 func (s *Leaders[L]) leadEpoch(ctx context.Context, id uint64) error {
 	changed := make(chan struct{}, 1)
 	defer s.Host.Notify(id, changed)()

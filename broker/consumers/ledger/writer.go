@@ -1,6 +1,10 @@
 // Package ledger keeps a leader's in-memory state in a ledger. Queues and the lease store both
 // use it. Writer replays, extends and trims one ledger, and Leaders runs a goroutine for each ledger
 // that this node leads. Neither knows what the entries mean.
+//
+// A ledger is an internal stream with one shard, whose records are entries: changes of the state. The owner of a Writer replays
+// all entries, and then appends its own. To shorten the ledger, the owner compacts it: it writes its whole state again, and the
+// Writer then trims the earlier entries.
 package ledger
 
 import (
@@ -74,13 +78,15 @@ func NewWriter(log Log, epoch stream.Epoch, wake func()) *Writer {
 // Ready reports whether the owner may append. Otherwise the owner must call Replay.
 func (w *Writer) Ready() bool { return w.ready }
 
-// HasHole reports whether an operator has given up entries. Followers can't copy past a hole, and a
-// ledger's hole never expires, so the owner must compact. It must answer no call meanwhile, because
-// these entries may commit on a single disk.
+// HasHole reports whether the ledger has a hole: entries whose loss an operator has accepted. Followers can't copy past a hole,
+// and a ledger's entries never expire, so the owner must compact the ledger to remove the hole. It must respond to no call
+// meanwhile, because the compaction's entries may commit on a single disk. After the trim, the Writer is not Ready until the
+// shard has enough in-sync replicas again.
 func (w *Writer) HasHole() bool { return w.hole }
 
-// Replay passes the next entries to apply, which reports whether an entry is valid. It returns the
-// pause before the next call.
+// Replay passes the next entries to apply, which reports whether an entry is valid. It returns the pause before the next call. It
+// first waits until the replica leads in the Writer's epoch and has committed its whole log, because the previous leader may have
+// responded to the calls of any of those entries.
 func (w *Writer) Replay(apply func(entry []byte) bool) (time.Duration, error) {
 	const op, part = "ledgerlog.Replay", 256 << 10
 	s := w.log.Status()

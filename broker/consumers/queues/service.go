@@ -28,7 +28,7 @@ type Service struct {
 	control *link.Control
 	routes  *relay.Routes // to the shard leaders
 	logger  *slog.Logger
-	held    atomic.Int64 // see ledger.Config.Held
+	held    atomic.Int64 // see dispatch.Config.Held
 	queues  ledger.Leaders[*queue]
 }
 

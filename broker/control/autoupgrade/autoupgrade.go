@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	// A level must be supported in this many surveys in a row. They take several times as long as a gateway needs to find
-	// a broker that has restarted, and so outlast the moments in which that gateway watches none.
+	// A survey asks all brokers which level they and their gateways support. The level rises only after this many surveys in a
+	// row. When a broker restarts, its gateways briefly watch no broker, and a survey misses them. The surveys together take
+	// several times as long as a gateway needs to find a broker again.
 	surveys     = 12
 	surveyPause = 250 * time.Millisecond
 
@@ -82,8 +83,8 @@ func (f *Finisher) survey(ctx context.Context) uint32 {
 	return level
 }
 
-// IsLastHolder reports whether a running broker holds the upgrade, and all others would finish it. The metadata
-// does not show that, because all those brokers have the same level there.
+// IsLastHolder reports whether node is a running broker that holds the upgrade, while all other brokers would finish it. Its
+// removal would then raise the level. The function asks the brokers, because the metadata has the same level for all of them.
 func (f *Finisher) IsLastHolder(ctx context.Context, node string) bool {
 	state := f.Control.Meta.State()
 	if state.AllHave(metadata.FeatureLevel) {

@@ -46,7 +46,9 @@ func (l *Leader) dropExpired(meta *pb.Shard) {
 	l.drop(meta.Number)
 }
 
-// noteSettlement notes a valid settlement of a record that is not a dead letter.
+// noteSettlement notes a valid settlement of a record that is not a dead letter. A gateway returns a record that it can't deliver
+// to a worker. The shard tracks the first and the last return of an unbroken series, which ends with any other settlement or
+// after a pause of blockedAfter. An acknowledgement also shows that the workers are not failing.
 func (l *Leader) noteSettlement(h *shard, action pb.Settlement_Action) {
 	switch {
 	case action == pb.Settlement_ACTION_ACKNOWLEDGE:
@@ -60,6 +62,7 @@ func (l *Leader) noteSettlement(h *shard, action pb.Settlement_Action) {
 	}
 }
 
+// returnsAt reports whether the shard's series of returns is still unbroken at a time.
 func (h *shard) returnsAt(nowMs int64) bool {
 	return h.returnedMs > 0 && nowMs-h.returnedMs < blockedAfter.Milliseconds()
 }

@@ -6,8 +6,11 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// The leader remembers grants for attemptMemory, but at most maxAttemptRuns of their runs. If a retry
-// comes later, the records of the lost answer wait for their timeout, and that delivery counts.
+// A client retries a receive whose response was lost. All attempts of one receive have the same ID and rising numbers, so a retry
+// can take over the records that an earlier attempt was granted (Leader.takeOver).
+//
+// The leader remembers grants for attemptMemory, but at most maxAttemptRuns of their runs. If a retry comes later, the records of
+// the lost response wait for their timeout, and that delivery counts.
 const (
 	attemptMemory  = 30 * time.Second
 	maxAttemptRuns = 1 << 16
@@ -19,7 +22,8 @@ type attempts struct {
 	order []*pb.LedgerRun
 }
 
-// add remembers a run, if it is a new grant.
+// add remembers a run that was granted to an attempt. It ignores a run without an attempt. For each ID, it keeps the runs of one
+// grant: a new grant replaces them, unless they belong to a higher attempt.
 func (a *attempts) add(r *pb.LedgerRun) {
 	if len(r.Attempt.GetId()) == 0 {
 		return

@@ -7,6 +7,11 @@
 //   - A grant is one delivery of records to a receive. The records are then hidden until their timeout.
 //   - A settlement acknowledges a delivered record, changes its timeout, restores it or gives it back.
 //   - A mark is a shard leader's report of its log's start and high watermark.
+//   - A record is fresh until its first delivery, open until it is acknowledged, and then finished. It is dead, a dead letter, if
+//     it has used up its deliveries.
+//   - A recovery is an operator's decision to continue a shard without some of its records. New records can then get the offsets
+//     of the lost ones.
+//   - A standby is a queue of a mirror that delivers nothing until the mirror's promotion (standby.go).
 //
 // A Leader has no goroutine, clock or network. Package queues drives it on a broker, and the
 // simulation drives it in tests.
@@ -286,6 +291,10 @@ func (l *Leader) apply(data []byte) bool {
 	return true
 }
 
+// serve is a Step after the replay. It responds to the committed calls, and then fills the next entry: with the changes of the
+// shards, a part of a compaction, the new settlements and retries, and the grants to waiting receives. While the ledger has a
+// hole, it handles no new call (see ledger.Writer.HasHole). Without an entry to append, it pauses until a timeout ends or the
+// queue's time is due to be written.
 func (l *Leader) serve() (time.Duration, error) {
 	if err := l.log.RespondToCommitted(); err != nil || !l.log.HasRoom() {
 		return tick, err
@@ -326,8 +335,9 @@ func (l *Leader) serve() (time.Duration, error) {
 	return min(l.untilVisible(), tick-time.Duration(l.now-l.written)*time.Millisecond%tick), nil
 }
 
-// idle reports whether time alone can change nothing. That is not so while fresh records are held back
-// from a waiting receive, because other queues free the node's limit without a Wake.
+// idle reports whether the passing of time alone can change nothing: no attempt has to expire, no record is hidden, and no fresh
+// record is held back from a waiting receive. The last case needs polling, because other queues free their part of the node's
+// limit without waking this one.
 func (l *Leader) idle() bool {
 	heldBack := func(h *shard) bool {
 		next, found := h.due[fresh].Min()

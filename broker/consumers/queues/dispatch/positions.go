@@ -38,8 +38,9 @@ func firstUnfinished(runs *btree.BTreeG[*run]) uint64 {
 	return first
 }
 
-// OutOfOrder counts the records that were acknowledged beyond the positions. A finished record has no time, but it was
-// delivered no earlier than the unfinished records before it.
+// OutOfOrder counts the records that were acknowledged beyond the positions, and bounds how long ago that was. A finished record
+// has no time of its own. But fresh records are delivered in order, so it was delivered no earlier than the open records before
+// it. The bound fails after a dead letter or a record that was given back, and the result is then marked as Failed.
 func (s Snapshot) OutOfOrder(unixMs int64) *pb.OutOfOrder {
 	o := &pb.OutOfOrder{}
 	for _, h := range s.shards {

@@ -115,7 +115,9 @@ func (l *Leader) fill(c *Call, p phase) {
 	}
 }
 
-// collectDead turns the records whose last delivery has timed out into dead letters, so that they need no further worker.
+// collectDead turns the records whose last permitted delivery has timed out into dead letters. fill does that too, but only for a
+// receive of ordinary records, and a receive of dead letters must not depend on one. collectedUntil keeps each call from scanning
+// the same runs again.
 func (l *Leader) collectDead() {
 	for _, h := range l.shards {
 		var exhausted []run

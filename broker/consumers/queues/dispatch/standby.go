@@ -9,8 +9,9 @@ import (
 	"shardstream/stream"
 )
 
-// A standby queue writes no run, so its state follows from its starts alone. When a mirror replaces the queue's stream, the
-// queue becomes a standby of a new generation, and keeps its ledger.
+// A standby is a queue of a mirror that waits for the mirror's promotion. It writes no run, so its state follows from its starts
+// alone, which are its starting offsets in the metadata. When a mirror replaces the queue's stream, the queue becomes a standby
+// and keeps its ledger. Its generation increases, which marks the ledger's earlier entries as those of another stream.
 
 // errReplaced makes the node start another Leader, which follows the new stream.
 var errReplaced = stream.Errorf(stream.NotLeader, "ledger.SetMetadata", "a mirror has replaced the queue's stream")
@@ -33,8 +34,9 @@ func (l *Leader) resetState() {
 	}
 }
 
-// skipForeignEntry passes over an entry of another generation. It also drops the entries before it: if a restore has taken
-// the metadata back, they may describe another stream under the number of the present generation.
+// skipForeignEntry passes over an entry of another generation, and drops the state from the entries before it. Those can have the
+// present generation's number and still describe another stream, if a restore has taken the metadata back to an earlier
+// generation.
 func (l *Leader) skipForeignEntry() {
 	if l.replayed {
 		l.resetState()

@@ -18,7 +18,8 @@ import (
 
 const findAvoidedEvery = time.Second
 
-// watchAvoided starts a plan whenever the avoided replicas change, because the metadata does not show that their copies have ended.
+// watchAvoided starts a plan whenever the avoided replicas change. A copy usually ends by joining the in-sync set, which
+// changes the metadata and so starts a plan. A copy that ends as an avoided replica changes nothing in the metadata.
 func (c *controller) watchAvoided(ctx context.Context) {
 	var behind laggards
 	for wait.For(ctx, findAvoidedEvery) == nil {
@@ -42,7 +43,8 @@ type laggards struct {
 }
 
 // follow reports whether a shard has candidates both in this state and in that of the last call. Only then is it worth asking
-// the brokers, which must visit all their replicas to respond. A small copy ends sooner.
+// the brokers, which must visit all their replicas to respond. The copy of a small shard joins its in-sync set between two
+// calls, and causes no request.
 func (l *laggards) follow(state *metadata.State) (anyStays bool) {
 	lagging := make(map[stream.ShardID]bool)
 	for id := range l.shards {

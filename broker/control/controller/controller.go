@@ -1,6 +1,18 @@
-// Package controller decides for the whole cluster while its node is the raft leader:
-// which brokers are dead, where replicas and leaderships go, who votes in raft, and
-// how many shards on-demand streams have.
+// Package controller decides for the whole cluster while its node is the raft leader: which brokers are dead, where replicas
+// and leaderships go, who votes in raft, and how many shards on-demand streams have.
+//
+// These terms recur:
+//   - A beat is a broker's heartbeat. An incarnation is the number of one process of a broker, and grows with each start.
+//   - To fence a broker is to declare it dead in the metadata, which elects other leaders for its shards. A broker that stays
+//     away for Config.ReplaceAfter is given up, and its replicas are replaced.
+//   - A plan compares the metadata with what it should be, and returns commands. The full plan examines all shards (plan.go),
+//     an incremental plan only the changed ones (incremental.go), and the urgent plan only what callers wait for (urgent.go).
+//   - A group is a set of brokers that hold the replicas of the same shards.
+//   - A copy is a replica that is still catching up. A repair adds a replica that a shard lacks. A move adds replicas in
+//     another group, and then drops the old ones. A rebalance is an operator's request to even out all groups.
+//   - A replica stays if it needs no replacement. It is healthy if it is intact and in sync, on a live broker.
+//   - A new shard is formed once its first replicas are on their disks.
+//   - A hole is a range of records whose loss an operator has accepted. No follower can copy past a hole.
 package controller
 
 import (

@@ -147,6 +147,11 @@ func (d *detector) update(now time.Time, unchanged func(*pb.Broker) time.Duratio
 	maps.DeleteFunc(d.nodes, func(node string, _ *watched) bool { return !known[node] })
 }
 
+// updateOne replaces a broker's entry if its state or incarnation has changed, and carries over what is still valid. The
+// beats and the health belong to one process. The history of absences (awayAt, returns, eligibleAt) belongs to the node.
+//
+// When a running broker stops running or restarts, an absence begins, unless the broker had not settled since the previous
+// one. When a broker returns, its return delay begins. The shift that doubles the delay is capped, so that it can't overflow.
 func (d *detector) updateOne(now time.Time, unchanged func(*pb.Broker) time.Duration, b *pb.Broker, previousLeader string) {
 	old := d.nodes[b.NodeId]
 	if old != nil && old.incarnation == b.Incarnation && old.state == b.State {

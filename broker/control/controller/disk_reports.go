@@ -36,7 +36,8 @@ func (r diskReport) disk() placement.Disk {
 	return placement.Disk{Capacity: r.GetCapacity(), Used: r.GetUsed()}
 }
 
-// steadyCapacity ignores the dips that last from the drop of a replica until its files are deleted.
+// steadyCapacity returns the highest capacity of the last reports. The reported capacity dips from the drop of a replica
+// until its files are deleted, and such a dip must not change the brokers' weights.
 func (r diskReport) steadyCapacity() int64 { return slices.Max(r.capacities) }
 
 // diskTable holds what the controller knows about the brokers' disks. The maps are by node.

@@ -79,6 +79,7 @@ func (p *planner) storeGroups(haltedBy string) {
 	}
 }
 
-// halted reports whether a full disk has stopped the moves that no operator has asked for. Otherwise
-// they would fill that disk again as soon as it has some room.
+// halted reports whether a full disk has stopped the moves into groups that no operator has asked for (see finishMove). The
+// stop is stored with the groups. Otherwise the moves would fill that disk again as soon as it has some room. A rebalance or
+// a change of the groups ends it.
 func (p *planner) halted() bool { return p.state.Cluster().GetGrouping().GetHaltedBy() != "" }

@@ -22,7 +22,10 @@ const (
 )
 
 // moveShards starts moves of shards between brokers. It only adds replicas; finishMove drops the old ones.
-// By themselves, shards move into groups and away from disks above the high-water mark. A rebalance evens out all groups.
+//
+// During a rebalance, it evens out all groups, and ends the rebalance once nothing is left to do or to wait for. Otherwise it
+// moves only two kinds of shards, and fewer at a time: those that are in no group, and those on disks above the high-water
+// mark.
 func (p *planner) moveShards() {
 	if p.rebalancing() {
 		p.startMoves(p.planMoves(placement.Goal{Rebalance: true}), slotsPerNode)
@@ -112,7 +115,8 @@ func (p *planner) awaitCalm(calm time.Duration) (isCalm bool) {
 	return p.isDue(calmMs)
 }
 
-// planMoves returns the moves that reach a goal, of the shards that need no other change.
+// planMoves returns the moves that reach a goal, of the shards that need no other change. The DiskBalancer first places the
+// shards whose size matters. The CountBalancer then places the remaining, light shards by their number.
 func (p *planner) planMoves(goal placement.Goal) []placement.Relocation {
 	movable := make(map[stream.ShardID]bool)
 	for _, shard := range p.steady {
@@ -139,7 +143,8 @@ func (p *planner) isMovable(shard *pb.Shard) bool {
 	return canCatchUp(p.state, shard) && !slices.ContainsFunc(shard.Replicas, lags)
 }
 
-// hasMoved reports whether a shard has reached a group during the running rebalance.
+// hasMoved reports whether a shard has reached a group during the running rebalance. The DiskBalancer leaves such a shard
+// alone. Replica ids only increase, so an id from firstReplica on shows that the rebalance has added the replica.
 func (p *planner) hasMoved(shard *pb.Shard) bool {
 	first := p.view.rebalance.firstReplica
 	isNew := func(r *pb.Replica) bool { return r.Id >= first }
@@ -239,9 +244,15 @@ func (p *planner) home(shard *pb.Shard) (home placement.Group, isKnown bool) {
 	return home, true
 }
 
-// finishMove plans the next step of a shard that has replicas in a whole group and elsewhere. It waits
-// until the group's replicas are in sync, and then drops the others. It returns false for other
-// shards, and if the move can't finish.
+// finishMove plans the next step of a shard that has replicas in a whole group, its home, and elsewhere. It waits until the
+// home's replicas are in sync, then moves the leadership into the home, and then drops the other replicas. It reports whether
+// it has dealt with the shard, even if only by waiting. After false, dropSurplus may drop a replica instead.
+//
+// A full disk in the home ends the move if its replica is not in sync, or if the move has added that replica. Outside a
+// rebalance, that also stops further moves (see halted). A rebalance waits for room for an added replica.
+//
+// finishMove does not wait if a replica must leave anyway, as in a drain, and the shard has enough healthy replicas without
+// it.
 func (p *planner) finishMove(shard *pb.Shard) bool {
 	if len(shard.Replicas) <= int(shard.ReplicationFactor) || len(p.groups) < 2 || p.state.HasHole(shard) {
 		return false

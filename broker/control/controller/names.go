@@ -28,7 +28,8 @@ type freedNames struct {
 	term   atomic.Uint64 // raft's term when allMs was set
 }
 
-// takeOver sets allMs once in each term. This node must lead raft.
+// takeOver sets allMs once in each term, because this node does not know which names earlier raft leaders have freed. A
+// cluster that never had a stream needs no wait. This node must lead raft.
 func (f *freedNames) takeOver(meta link.Metadata) {
 	term := meta.Status().Term
 	if f.term.Load() == term {

@@ -20,8 +20,9 @@ func (p *planner) beginStops() {
 	}
 }
 
-// repeatStops repeats the commands for stopping and fenced brokers whose remaining leaderships or
-// in-sync memberships can end now in these shards.
+// repeatStops proposes StopBroker or FenceBroker again for brokers that the first command could not remove from these shards.
+// That command leaves a leadership in place if no replica can take over, and a replica in the in-sync set if the set would
+// become too small. Once other replicas have caught up, the same command finishes the work.
 func (p *planner) repeatStops(shards iter.Seq[*pb.Shard]) {
 	stopAgain, fenceAgain := p.leftovers(shards)
 	for _, b := range p.state.Brokers() {

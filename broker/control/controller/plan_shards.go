@@ -164,8 +164,9 @@ func (p *planner) staysIn(shard *pb.Shard, r *pb.Replica) bool {
 	return p.stays(r) && (isLive || p.canWaitForBrokers(shard))
 }
 
-// canWaitForBrokers reports whether a shard keeps its replicas on brokers that are down, until these are given up. It does not if a
-// drain would have to wait for that, or its puts: a shard that was created while a broker was down has no replica to spare.
+// canWaitForBrokers reports whether a shard keeps its replicas on brokers that are down, until those brokers are given up.
+// Two kinds of shards replace such replicas at once. One has a replica on a draining broker, whose drain would have to wait
+// as long. The other needs each of its replicas for puts, as a shard does that was created while a broker was down.
 func (p *planner) canWaitForBrokers(shard *pb.Shard) bool {
 	isBeingDrained := slices.ContainsFunc(shard.Replicas, func(r *pb.Replica) bool { return p.brokers[r.NodeId].GetDraining() })
 	needsEachReplica := shard.Leader != 0 && shard.ReplicationFactor <= shard.MinInSync
@@ -183,8 +184,11 @@ func (p *planner) stayingReplicas(shard *pb.Shard) int {
 	return metadata.CountReplicas(shard, p.staysIn)
 }
 
-// dropSurplus drops a replica if the shard has enough others, and reports whether it did. If it chooses the leader, it only
-// moves the leadership. If the shard has a hole, so that new replicas can't catch up, it only drops replicas that will not return.
+// dropSurplus drops the least needed replica if the shard has enough others, and reports whether it did. If it chooses the
+// leader, it only moves the leadership. It keeps the chosen replica in three cases:
+//   - The replica is healthy, and without it the shard would have fewer healthy replicas than its factor.
+//   - The shard has a hole, and the replica stays. No follower can be in sync then, so lagging is no reason for a drop.
+//   - A rebalance is running, and the replica is still catching up. Dropping it would undo the move.
 func (p *planner) dropSurplus(shard *pb.Shard) bool {
 	factor := int(shard.ReplicationFactor)
 	if len(shard.Replicas) <= factor {
@@ -258,7 +262,8 @@ func (p *planner) leastNeeded(shard *pb.Shard) (worst *pb.Replica) {
 	return worst
 }
 
-// isAdded reports whether the shard has as many replicas as it needs that are older than r.
+// isAdded reports whether r was added to a shard that already had all its replicas, as a move or a replacement does. Replica
+// ids only increase, so that is the case if the shard has as many older replicas as its factor.
 func isAdded(shard *pb.Shard, r *pb.Replica) bool {
 	older := metadata.CountReplicas(shard, func(_ *pb.Shard, other *pb.Replica) bool { return other.Id < r.Id })
 	return older >= int(shard.ReplicationFactor)

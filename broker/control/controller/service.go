@@ -183,7 +183,8 @@ func (s *Service) Propose(ctx context.Context, cmd *pb.Command) (*pb.CommandResu
 	if err := state.CheckFeature(cmd); err != nil {
 		return nil, err
 	}
-	// Such a gateway gets no metadata, and its renewals would keep the round from the other gateways.
+	// A gateway below the cluster's feature level gets no metadata, so it can't deliver a channel's records. If it could
+	// still renew its claim on the channel's round, no other gateway could take over.
 	if c := cmd.GetChangeChannel(); c.GetClaim() != nil && c.FeatureLevel < metadata.LevelOf(state.Brokers()) {
 		return nil, stream.Errorf(stream.Stale, "broker.propose", "a gateway below the cluster's level can't hold a channel's round")
 	}

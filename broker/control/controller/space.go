@@ -28,8 +28,10 @@ func (p *planner) reported(r *pb.Replica) (stored, plain int64) {
 	return stored, stored + report.GetBlockSavings()[r.Id]
 }
 
-// bytesOf returns the size of a replica once it is as well compressed as the best of its peers that has at least half as much.
-// That makes the replicas comparable, and a disk that is low on space catches up on compression.
+// bytesOf returns the size that a replica will have once it is compressed as well as the shard's best replica. Each broker
+// compresses its own log in the background, so the stored sizes of equal replicas differ. The estimate makes them comparable,
+// and it is safe because a disk that is low on space catches up on compression. The ratio of a replica with less than half as
+// many bytes does not count.
 func (p *planner) bytesOf(shard *pb.Shard, r *pb.Replica) int64 {
 	bytes, plain := p.reported(r)
 	for _, other := range shard.Replicas {
@@ -65,7 +67,9 @@ func (p *planner) urgency(shard *pb.Shard) placement.Urgency {
 	return placement.Planned
 }
 
-// measureSpace sets p.space, p.storedBytes and p.aborted.
+// measureSpace sets p.space, p.storedBytes and p.aborted. It makes two estimates for each disk. p.space, which admits new
+// copies, has the reported usage plus the bytes that replicas still lack (incoming). Aborts use the sum of the complete sizes
+// of the replicas that the metadata lists (final), or the reported usage if that is higher.
 func (p *planner) measureSpace() {
 	if len(p.view.disks) == 0 {
 		return
@@ -155,9 +159,17 @@ func (p *planner) storedShards(yield func(*pb.Shard) bool) {
 	}
 }
 
-// abortLimit returns the usage above which the plan aborts the copy to a replica, or 0 if it never does. A replica that has
-// only fallen behind should stay, because its records are a reserve. The metadata can't always tell it from a new one, so
-// its size decides.
+// abortLimit returns the disk usage above which the plan aborts the copy to a replica, or 0 if it never does. size is that of
+// a complete replica.
+//
+// An abort suits a new copy. A replica that has only fallen behind should stay, because it still has most of the records. The
+// metadata can't always tell the two apart, so the share of the records that the replica has decides:
+//   - With at least half, it stays if the shard accepts no puts without it.
+//   - A tiny replica with less than half frees almost nothing, so it is aborted only if the disk would overflow.
+//   - An added replica (see isAdded), or one with less than half, counts as new, and gets the limit of its urgency.
+//   - With less than nine tenths, it gets the highest limit of any urgency. With more, it stays.
+//
+// On a disk that is full already, only added replicas are aborted.
 func (p *planner) abortLimit(shard *pb.Shard, r *pb.Replica, size int64) float64 {
 	switch has := p.bytesOf(shard, r); {
 	case inSync(shard, r), !canCatchUp(p.state, shard), p.brokers[r.NodeId].GetState() != pb.BrokerState_BROKER_STATE_LIVE:

@@ -27,7 +27,11 @@ const (
 	locatesAtOnce = 16
 )
 
-// prepareTrim waits for a trim's time, and sets its offsets if it needs any. It returns a result if there is nothing to propose.
+// prepareTrim waits for a trim's time, and sets its offsets if it needs any. If it returns neither a result nor an error, the
+// caller proposes the trim, and leaves any refusal to raft and the metadata.
+//
+// If a shard's offset can't be found, a user's trim fails as a whole. A trim for a size limit continues with the other
+// shards, because the limit is checked again soon. If it would move no shard's offset, there is nothing to propose.
 func (s *Service) prepareTrim(ctx context.Context, trim *pb.TrimStream) (*pb.CommandResult, error) {
 	trim.Offsets = nil // whatever the caller has asked for
 	if err := s.awaitTrimTime(ctx, trim); err != nil {
@@ -61,8 +65,8 @@ func (s *Service) prepareTrim(ctx context.Context, trim *pb.TrimStream) (*pb.Com
 	return nil, nil
 }
 
-// awaitTrimTime lets a trim up to the present wait until the metadata accepts it. It does not wait for a time in the future,
-// beyond the usual difference of two clocks.
+// awaitTrimTime delays a trim up to the present until the metadata accepts it, which is metadata.TrimLag after the trim's
+// time. It does not wait for a time that is more than TrimLag ahead, which exceeds the usual difference of two clocks.
 func (s *Service) awaitTrimTime(ctx context.Context, trim *pb.TrimStream) error {
 	lagMs, nowMs := metadata.TrimLag.Milliseconds(), s.Control.Clock.AgreedMs()
 	if trim.BeforeMs <= nowMs-lagMs || trim.BeforeMs > nowMs+lagMs {

@@ -55,8 +55,9 @@ func (q Inquiry) IsOldCopy(ctx context.Context) (bool, error) {
 	return q.askAnybody(ctx)
 }
 
-// rolledBack reports whether another node remembers a newer state of this disk. Then the
-// disk is an old copy.
+// rolledBack reports whether another node remembers a newer state of this node than the disk has. Then the disk is an old
+// copy. Newer means a later incarnation, on this disk or on one that has replaced it, or a longer journal in the same
+// incarnation.
 func rolledBack(answer *pb.RecallResponse, disk Disk) bool {
 	if answer.DiskId != disk.Identity.DiskID {
 		return answer.DiskId != "" && answer.Incarnation > disk.newest()

@@ -1,5 +1,10 @@
 // Package replaced looks after the streams and lease tables that mirrors have replaced (M10). It runs on the raft leader,
 // because gateways do not see deleted streams.
+//
+// A mirror copies a stream from another cluster, its source. When a mirror takes the name of a local stream, the local stream
+// is deleted, but kept, so that an operator can undelete it. Its lease tables, which hold the checkpoints of KCL
+// applications, are kept as snapshots in the lease store. The Keeper shortens the keep time once the mirror has caught up,
+// deletes the snapshots when the stream is purged, and restores them when the stream returns.
 package replaced
 
 import (

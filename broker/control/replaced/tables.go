@@ -52,8 +52,11 @@ func (k *Keeper) RestoreTables(ctx context.Context, streamID uint64) string {
 	return strings.Join(messages, "; ")
 }
 
-// settle lets a snapshot follow its stream. A stream that is not deleted has a snapshot only during a replacement or an
-// undelete, or after one was interrupted.
+// settle deletes a snapshot if its stream is permanently deleted, and keeps it while the stream can be undeleted.
+//
+// A stream that is not deleted has a snapshot only during a replacement or an undelete, or after one was interrupted. settle
+// then restores the snapshot, unless a replacement may still be running: the snapshot, or the mirror's table that has taken
+// its name, is younger than abandonedAfter.
 func (k *Keeper) settle(ctx context.Context, store mirrorstate.Store, saved mirrorstate.Snapshot) error {
 	state := k.Meta.State()
 	switch s := state.Stream(saved.StreamID); {
@@ -76,7 +79,12 @@ func (k *Keeper) settle(ctx context.Context, store mirrorstate.Store, saved mirr
 	return err
 }
 
-// restore turns a snapshot into a table, and returns the table's name. It returns "" if the table was never replaced.
+// restore turns a snapshot into a table, deletes the snapshot, and returns the table's name. It returns "" if there is
+// nothing to restore: the snapshot is incomplete, the original table still exists, or the stream has been replaced again.
+//
+// The table gets its old name, unless the stream has returned under another name, or a table that is in use has the name. It
+// is then called NAME.restored-TIME, with NAME cut to 230 characters to stay within the 255 of a table name. That name
+// depends only on the snapshot, so restore can be repeated after an interruption.
 func (k *Keeper) restore(ctx context.Context, store mirrorstate.Store, saved mirrorstate.Snapshot) (string, error) {
 	content, err := store.LoadSnapshot(ctx, saved)
 	if errors.Is(err, mirrorstate.ErrIncomplete) {

@@ -163,11 +163,11 @@ func causes(f Facts, kind Kind, shard *pb.Shard, r *pb.Replica) bool {
 	return !runsInSync
 }
 
-// shardRisk returns the worst risk for a shard, or "". need is how many other brokers it takes to
-// remove that risk.
+// shardRisk returns the worst risk for a shard, or "". need is how many other brokers it takes to remove that risk. Only a
+// shard with an intact in-sync replica on this broker has a risk.
 //
-// An avoided replica counts for puts, because a stopping broker waits until that replica has joined the in-sync set. It does
-// not count as a copy of the acknowledged records.
+// An avoided replica has caught up, but stays out of the in-sync set because its broker is slow. It counts for puts, because
+// a stopping broker waits until that replica has joined the set. It does not count as a copy of the acknowledged records.
 func shardRisk(f Facts, shard *pb.Shard) (kind Kind, need int) {
 	mine, copies, running, joining := false, 0, 0, 0
 	restoring := false

@@ -10,8 +10,12 @@ const (
 // A point is the size of a stream's records from an arrival time on.
 type point struct{ ms, bytes int64 }
 
-// findCutoff returns the time, at most latestMs, at which to trim a stream that exceeds its limit at the point low. It only
-// returns a time from which it has measured keepAtLeast. So a shard that does not respond makes the stream keep more, and never less.
+// findCutoff returns the time, at most latestMs, at which to trim a stream that exceeds its limit at the point low. sizeFrom
+// measures the records from a time on.
+//
+// The search narrows the times between low, from which at least keepAtLeast remains, and high, from which less remains. It
+// aims at the middle of the allowed range, and returns low. So a shard that does not respond, and counts as empty, makes the
+// stream keep more, and never less.
 func findCutoff(sizeFrom func(ms int64) int64, low point, latestMs, limit int64) int64 {
 	least, most := int64(keepAtLeast*float64(limit)), int64(keepAtMost*float64(limit))
 	high := point{ms: latestMs + 1}

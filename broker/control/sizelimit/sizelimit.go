@@ -35,8 +35,9 @@ type Keeper struct {
 	Cluster func() lag.Cluster
 	Logger  *slog.Logger
 
-	// within has, by stream id, the rough sizes that a search has shown to be within the limit. A rough size can count
-	// trimmed records in the archive. Without this memory, each check would list chunks to learn that again.
+	// Each check gets a rough size of each stream, which is cheap, but can count trimmed records in the archive. Only if that
+	// exceeds the limit does enforce measure exactly, which lists chunks. within has, by stream id, the range of rough sizes
+	// that is known to need no trim, so that the next checks need not list the chunks again.
 	within   map[uint64]*sizeRange
 	warnings rate.Sometimes
 }
@@ -90,6 +91,9 @@ func (k *Keeper) check(ctx context.Context, ids []uint64) {
 	})
 }
 
+// enforce measures a stream exactly, and trims it if it exceeds its limit. If the stream is within the limit, its rough size
+// can grow by the remaining room before it needs another measurement. enforce remembers that only if all shards have
+// responded.
 func (k *Keeper) enforce(ctx context.Context, cluster lag.Cluster, s *metadata.Stream, rough int64) {
 	searching, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
@@ -125,7 +129,8 @@ func (k *Keeper) enforce(ctx context.Context, cluster lag.Cluster, s *metadata.S
 	}
 }
 
-// oldestMs returns an arrival time before which a stream has no record that a trim can delete.
+// oldestMs returns an arrival time before which a stream has no record that a trim can delete. A mirror's records keep the
+// arrival times of their source, so for them it returns a time safely before the stream's creation.
 func oldestMs(m *metadata.View, s *metadata.Stream, nowMs int64) int64 {
 	ms := max(s.CreatedMs-metadata.TrimLag.Milliseconds(), metadata.ExpiredBefore(m.Cluster, s.Stream, nowMs))
 	if metadata.NeedsTrimOffsets(s.Shards, ms) {

@@ -176,7 +176,7 @@ func (f *Node) Find(ctx context.Context) (Membership, error) {
 	}
 }
 
-// perform does one step. It returns the place, or why the place is not known yet.
+// perform does one step. It returns the node's cluster, or else why the cluster is not known yet.
 func (f *Node) perform(ctx context.Context, step step, members []member.Member) (*Membership, string, error) {
 	switch step.action {
 	case stepResume:

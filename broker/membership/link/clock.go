@@ -89,8 +89,11 @@ func (c *Clock) AgreedMs() int64 {
 	return agreed
 }
 
-// times returns the agreed time, and the same time without jumps that the metadata does not
-// have.
+// times returns the agreed time, and the same time without forward jumps that the metadata does not have.
+//
+// The second result is c.ahead plus the monotonic clock. c.ahead follows the agreed time as long as that is at most
+// metadata.MaxStep ahead of the metadata's time. Beyond that, c.ahead keeps its value until the metadata has recorded the
+// jump. Until the raft leader has reported the agreed time, a node with peers continues from the time in its metadata.
 func (c *Clock) times(metadataMs int64) (agreed, continued int64) {
 	now := c.Since()
 	c.mu.Lock()

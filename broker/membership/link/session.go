@@ -271,8 +271,12 @@ func (s *Session) heartbeat(number uint64) *pb.Beat {
 	return b
 }
 
-// take handles the response to a heartbeat. sent and at are when the heartbeat was sent, by the
-// system's clock and by Clock.Since.
+// take handles the response to a heartbeat. sent and at are when the heartbeat was sent, by the system's clock and by
+// Clock.Since.
+//
+// The response renews the read lease only once this node's metadata has reached the raft leader's index in the response.
+// Until then, this node may not know that it has lost a shard's leadership. So responses queue in s.ahead, and each call of
+// take counts those whose index has been reached.
 func (s *Session) take(answer *pb.BeatAnswer, sent time.Time, at time.Duration) {
 	s.control.Clock.observe(answer.ClusterMs, at)
 	s.restoring.Store(&answer.Restoring)

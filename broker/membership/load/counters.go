@@ -46,7 +46,8 @@ func readCounters(root string, now time.Time, used time.Duration, maxProcs int) 
 	return c
 }
 
-// since returns the load between an earlier reading and c.
+// since returns the load between an earlier reading and c. The free cores are those that the tightest limit leaves:
+// GOMAXPROCS, each cgroup's quota, or the idle time of the allowed cores. The sent bytes are those of the busiest interface.
 func (c counters) since(before counters) placement.LoadSample {
 	seconds := max(c.at.Sub(before.at), time.Millisecond).Seconds()
 	cores := func(d time.Duration) float64 { return d.Seconds() / seconds }

@@ -1,5 +1,5 @@
-// Package archive moves the older records of shards to a bucket, and reads them from there. It works
-// for the shards that its node leads. DESIGN.md describes the design and the invariants T1 to T4.
+// Package archive moves the older records of shards to a bucket, and reads them from there. It works for the shards that its
+// node leads. DESIGN.md describes the design.
 //
 // These terms recur:
 //   - A chunk is an object with the batches of a range of one shard's offsets.
@@ -7,6 +7,18 @@
 //   - A round is one pass over the shards, which uploads, commits and trims (upload.go).
 //   - The marker is an object that identifies the archive, so a wrong or emptied location lacks it.
 //   - A stamp is an object by which brokers tell the bucket and the cluster from their copies (stamps.go).
+//   - A shard's archive has the offsets from its start to its archived end. The metadata stores both, but no list of chunks.
+//   - An era is the time between two recoveries of a shard that reuse offsets (metadata.Era). A span is a range of archived
+//     offsets from one cluster and era, whose chunks share a directory.
+//   - A successor is the cluster, with a new id, that a recovery from quorum loss creates. Its metadata can be older than the
+//     bucket, so its archived ends are unsure until the shard leaders have looked them up (findEnd).
+//   - A range is given up if an operator has accepted the loss of its records. A hole is a range of offsets without records.
+//
+// Comments refer to these invariants:
+//   - T1: An unexpired record leaves the logs only if the metadata lists it as archived, and the brokers can read its chunk.
+//   - T2: A chunk is deleted only by the cluster that wrote it, and only if the metadata of an hour ago did not refer to it.
+//   - T3: A read returns the same records as the log would, or a retryable error. It skips only ranges that are given up.
+//   - T4: If two copies of a cluster run, at most one uploads, and neither deletes chunks.
 package archive
 
 import (
@@ -208,7 +220,9 @@ func whereabouts(cluster *pb.ClusterInfo) string {
 	return cluster.Archive.Location + ", which the cluster has used last, unless you have moved the archive since"
 }
 
-// markers returns the keys of the cluster's markers in this node's bucket.
+// markers returns the keys of the cluster's marker and of its ownership objects (see ownershipKey) in this node's bucket. A
+// listing begins after a key, so it begins after the marker's key without its last character, and markers drops the other
+// keys.
 func (a *Archive) markers(ctx context.Context, cluster *pb.ClusterInfo) ([]string, error) {
 	if a.cfg.Bucket == nil || cluster.GetArchive() == nil {
 		return nil, nil
@@ -232,8 +246,12 @@ func (a *Archive) delete(ctx context.Context, key string) error {
 	return a.cfg.Bucket.Delete(ctx, key)
 }
 
-// join looks for the cluster's marker in the bucket, and tells the metadata whether it is there. If
-// the cluster has no archive, join founds one. It returns nil if the bucket is the cluster's archive now.
+// join looks for the cluster's marker in the bucket, and tells the metadata whether it is there. It returns nil if the bucket
+// is the cluster's archive now. There are four cases:
+//   - The bucket has the marker. A successor also stores its ownership object, which stops the previous cluster's deletions.
+//   - The cluster is a successor whose archive has no marker yet (Unmarked). join stores the marker.
+//   - The cluster has no archive in use. join founds one, with a new marker.
+//   - Otherwise the bucket is the wrong one, or the node has none. An empty ArchiveId takes the node out of the archive.
 func (a *Archive) join(ctx context.Context) error {
 	state := a.control.Meta.State()
 	cluster := state.Cluster()

@@ -24,8 +24,8 @@ const (
 	// readerWait is how long after the start of a load readers wait for it. Later readers get a retryable
 	// error at once. A waiting reader holds memory at its gateway, which readers of the tail need.
 	readerWait = time.Second
-	// These shares of the memory are in eighths. Unfinished chunks beyond residentShare go to the disk. Loads can always
-	// take loadShare, and the rest is for listings.
+	// These shares of the memory are in eighths. Unfinished chunks beyond residentShare go to the disk. Running loads may use
+	// another loadShare (see admitsLocked), and the last eighth is for listings.
 	residentShare = 5
 	loadShare     = 2
 	// farAheadShare is the share up to which readers get more than their next chunk in advance.
@@ -116,7 +116,8 @@ var (
 	errBusy    = errors.New("too many other reads wait for the bucket")
 )
 
-// get returns an entry from the cache, or starts its load. It waits for a load only until readerWait after the load's start.
+// get returns an entry from the cache, or starts its load. It waits briefly for a free slot, and for a load only until
+// readerWait after the load's start. It returns errBusy if no load could start, and errSlow if the load is still running.
 func (c *cache) get(ctx context.Context, l load) (*entry, error) {
 	e := c.find(l.key)
 	if e == nil {
@@ -191,7 +192,8 @@ func (c *cache) peek(key string) *entry {
 	return nil
 }
 
-// start begins a load with the caller's slot. It returns nil if other loads have taken the memory.
+// start begins a load, and takes over the slot that the caller has acquired. If another reader has started the same load
+// meanwhile, start returns that entry. It returns nil if other loads have taken the memory.
 func (c *cache) start(l load) *entry {
 	c.mu.Lock()
 	defer c.unlock()

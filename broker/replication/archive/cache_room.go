@@ -18,14 +18,17 @@ const (
 
 func isAbandoned(e *entry) bool { return e.finished || time.Since(e.usedAt) >= abandonedAfter }
 
-// forResponsesLocked returns the memory that the cache leaves unused, because the readers of its files need about that much for
-// their responses. So a wider replay takes no more memory.
+// forResponsesLocked returns how much of its memory the cache leaves unused. A reader of a chunk on the disk needs memory for
+// its response, which the cache does not count. The estimate is one byte for every eight bytes of files, but no more than the
+// unfinished files have. So a replay of more shards shrinks the cache instead of growing the process.
 func (c *cache) forResponsesLocked() int64 {
 	const fileBytesPerByte = 8
 	return min(c.disk.Bytes()/fileBytesPerByte, c.neededOnDisk, c.share(residentShare))
 }
 
-// admitsLocked reports whether a load of a size may start. Beyond their share, loads may not evict what readers need.
+// admitsLocked reports whether a load of a size may start. A listing, whose expected size is 0, always may, and so does a
+// chunk that fits beside the entries that readers need. Any other load can evict such entries. It starts only while the
+// running loads take less than loadShare, and only if the pinned entries, which can't be evicted, leave room for it.
 func (c *cache) admitsLocked(size int64) bool {
 	if size == 0 || c.needed+size <= c.share(residentShare+loadShare)-c.forResponsesLocked() {
 		return true
@@ -65,8 +68,12 @@ func (c *cache) freeMemoryLocked() {
 	}
 }
 
-// victimLocked returns the entry whose memory is least useful, or nil. Of the chunks that readers need, that is the newest
-// one. If a client reads its shards in turn, it needs the least recently used chunk next, and no read would ever hit.
+// victimLocked returns the entry whose memory is least useful, or nil. It never chooses an unfinished entry that is pinned.
+// It prefers, in this order:
+//   - The least recently used chunk in memory that is finished or abandoned.
+//   - The most recently loaded chunk in memory. A client that reads its shards in turn needs the least recently used chunk
+//     next, so evicting that one would make every read miss.
+//   - The least recently used listing or chunk on the disk. These free little memory.
 func (c *cache) victimLocked() *entry {
 	var newest, small *entry
 	for at := c.order.Front(); at != nil; at = at.Next() {

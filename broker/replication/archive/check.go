@@ -46,9 +46,9 @@ func (d *keySet) has(key string) bool {
 	return slices.Contains(d.keys, key)
 }
 
-// walk calls f for a shard's chunks and missing chunks from an offset on, until the archived end or a
-// time. It bypasses the cache, and leaves out what has expired or was given up. It returns the offset
-// that it has reached.
+// walk calls f for a shard's chunks and missing chunks from an offset on, until the archived end or a time. A missing chunk
+// is an object without a key. walk bypasses the cache, and leaves out what has expired or was given up. It returns the offset
+// that it has reached. The first listing does not count against the time.
 func (a *Archive) walk(ctx context.Context, s Shard, sh *pb.Shard, o uint64, until time.Time, f func(object) error) (uint64, error) {
 	var page []object
 	for o = max(o, sh.GetArchive().GetStart()); o < metadata.ArchivedEnd(sh) && time.Now().Before(until); {
@@ -77,8 +77,10 @@ func (a *Archive) walk(ctx context.Context, s Shard, sh *pb.Shard, o uint64, unt
 	return o, nil
 }
 
-// verify looks for the chunks whose records are still in the log, and for the chunk before them. A
-// copy of the bucket may lack these newest chunks. The leader trims and uploads only after that (T1).
+// verify looks for the chunks whose records are still in the log, and for the chunk before them, which has the offset
+// j.start-1. If the bucket was replaced by an earlier copy, these newest chunks are the ones that it lacks. verify stores a
+// missing chunk again if the log has its records, and fails otherwise. The leader trims and uploads only once j.verified is
+// set (T1). If the time is up, the next round continues at j.reached.
 func (a *Archive) verify(ctx context.Context, j *job, until time.Time) (err error) {
 	if j.lack != nil && time.Since(j.lackAt) < verifyAgain {
 		return j.lack
@@ -126,8 +128,11 @@ func (a *Archive) mend(ctx context.Context, s Shard, c object) error {
 	return nil
 }
 
-// Check returns the ranges that neither the archive nor the log can return. It fails unless the bucket
-// works and is the one that all brokers use, because an operator gives these ranges up.
+// Check returns the ranges that neither the archive nor the log can return, and repairs missing or corrupt chunks as far as
+// the log has their records. An operator may then accept the loss of these ranges, so a false report would be costly. Check
+// therefore fails unless the bucket works and is the one that all brokers use.
+//
+// Check works for about checkTime. If chunks remain, the response's Next is the offset for the next call.
 func (a *Archive) Check(ctx context.Context, s Shard, req *pb.CheckArchiveRequest) (*pb.CheckArchiveResponse, error) {
 	if err := a.trusted(ctx); err != nil {
 		return nil, err

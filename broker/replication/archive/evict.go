@@ -11,8 +11,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// A broker whose disk is above its high-water mark names an arrival time. The leaders of its shards then archive and trim
-// the older records without waiting for the local time. T1 holds as for any other trim.
+// This file handles evictions, which free disk space early. A broker whose disk is above its high-water mark puts an arrival
+// time into its disk report, and the raft leader passes these times to all brokers. The leaders of that broker's shards then
+// archive and trim the older records without waiting for the local time. T1 holds as for any other trim.
 
 // Evict sets the times that brokers ask for, by node. It starts a round if they concern a shard that this node leads. Calls
 // must not overlap.

@@ -8,11 +8,17 @@ import (
 	"shardstream/stream"
 )
 
-// expire moves the archive's start past the expired chunks. That is the first step of their deletion (T2).
+// expire adds to the job's change a new start of the archive, past the chunks whose records have all expired or been trimmed.
+// That is the first step of their deletion (T2): the sweep deletes the chunks below the start.
+//
+// A record is gone if it arrived before j.Cutoff, or if a trim by offsets has passed it (metadata.DeletableEnd). Finding the
+// first live chunk costs listings, so expire looks only every expireEvery, or when a trim has moved one of these two bounds.
+// It does nothing while the archived end is unsure. After the time until, it leaves the work to the next round.
 func (a *Archive) expire(ctx context.Context, j *job, until time.Time) error {
 	old, end := j.meta.GetArchive(), metadata.ArchivedEnd(j.meta)
 	if len(old.GetSpans()) == 0 && j.allowed && j.start > end && j.change == nil && j.sending == nil {
-		// These records have expired before their upload. A successor must not take them for lost chunks.
+		// The shard has no chunks yet, and its first records have expired before their upload. The start must show that, or a
+		// successor would take these offsets for lost chunks.
 		change := j.edit()
 		change.Start, change.Size = j.start, restoredSizeFrom(j.meta, j.start)
 	}

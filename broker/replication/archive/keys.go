@@ -131,9 +131,9 @@ func missingAt(objects []object, o uint64, span *pb.ArchiveSpan) object {
 	return gap
 }
 
-// garbage reports whether the metadata no longer names the chunk with a key below the cluster's
-// directory. If not, the later chunks of the returned directory are named too. The directory is empty
-// for a key that is not a chunk's.
+// garbage reports whether the metadata no longer refers to the chunk with a key below the cluster's directory. It also
+// returns the chunk's directory, or "" for a key that is not a chunk's. Keys sort by the chunk's end, so if a chunk is still
+// needed, all later chunks of that directory are too, and the caller can skip them.
 func garbage(state *metadata.State, key string) (is bool, dir string) {
 	var id stream.ShardID
 	var era uint32

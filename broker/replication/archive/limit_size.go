@@ -23,7 +23,8 @@ func (a *Archive) LimitBytes(ctx context.Context, s Shard, origins Origins, pend
 	return local + archived, errors.Join(localErr, archiveErr)
 }
 
-// logBytes measures the visible records after the measured chunks.
+// logBytes measures the visible records of the log that chunkBytes does not count. It scales their size to what they have in
+// chunks: by the size from before a restore, if there is one, or else by compressing them if the stream is archived.
 func (a *Archive) logBytes(ctx context.Context, s Shard, sh *pb.Shard, origins Origins, pending *PendingChunks) (uint64, error) {
 	from, err := s.Replica.FindTime(s.Cutoff, s.Cutoff)
 	if err != nil {
@@ -57,7 +58,8 @@ func restoredSizeFrom(sh *pb.Shard, from uint64) *pb.ArchiveSize {
 	return &pb.ArchiveSize{End: size.End, Bytes: uint64(share * float64(size.Bytes))}
 }
 
-// chunkBytes measures the chunks whose records are all visible.
+// chunkBytes measures the chunks whose records are all visible. It takes the size of the whole archive from the metadata, and
+// subtracts the older chunks, which it lists.
 func (a *Archive) chunkBytes(ctx context.Context, s Shard, sh *pb.Shard, origins Origins) (uint64, error) {
 	size, from := archivedSize(sh), uint64(s.Trimmed)
 	if size.GetBytes() == 0 || s.Cutoff > metadata.ArchivedMs(sh) || from >= size.End {
@@ -66,7 +68,8 @@ func (a *Archive) chunkBytes(ctx context.Context, s Shard, sh *pb.Shard, origins
 	if err := a.usable(); err != nil {
 		return 0, err
 	}
-	// Only a restore leaves FirstMs unknown. It has turned the visible part of the oldest chunk into a whole chunk.
+	// Only a restore leaves FirstMs unknown. It has turned the visible part of the oldest chunk into a whole chunk. Raising
+	// from omits that chunk, as LimitBytes omits any partly visible one.
 	if sh.Archive.FirstMs == 0 && sh.Archive.Start > 0 {
 		from = max(from, sh.Archive.Start+1)
 	}

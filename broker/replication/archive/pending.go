@@ -9,7 +9,10 @@ import (
 	"shardstream/stream"
 )
 
-// regrowth is by which fraction of its size an incomplete chunk must grow before it is compressed again.
+// A size limit counts an archived stream's records with their size in chunks, even before their upload (limit_size.go). This
+// file learns that size by compressing the waiting records into trial chunks, of which it keeps only the sizes.
+
+// An incomplete trial chunk is compressed again only after it has grown by 1/regrowth of its size, which bounds the CPU time.
 const regrowth = 4
 
 // PendingChunks remembers how well a shard's records that await their upload compress. The zero value is empty.
@@ -25,8 +28,9 @@ type pendingChunk struct {
 	isComplete            bool
 }
 
-// pendingBytes returns the size that the log's newest logBytes will have in the archive. The records from the offset
-// start on await their upload. After an error, it omits those that it has not compressed.
+// pendingBytes returns the size that the log's newest logBytes will have in the archive. The records from the offset start on
+// await their upload. Bytes after the last trial chunk count with that chunk's ratio, or not at all after an error. The other
+// bytes count with the ratios of their own trial chunks, from the newest backwards.
 func (a *Archive) pendingBytes(ctx context.Context, s Shard, p *PendingChunks, start stream.Offset, logBytes uint64) (uint64, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

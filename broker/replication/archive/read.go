@@ -121,9 +121,13 @@ func (a *Archive) locate(ctx context.Context, s Shard, ms int64, inLog func() (s
 	return o, nil
 }
 
-// Read is like the method of replica.Replica, and includes the archive (T3). The result's Start can
-// be too low if it is below from. Kinds: those of the replica; Unavailable if the archive does not
-// return the records now.
+// Read is like the method of replica.Replica, and includes the archive (T3). The result's Start can be too low if it is below
+// from. Kinds: those of the replica; Unavailable if the archive does not return the records now.
+//
+// One call returns batches from the log or from one chunk, never from both. For an offset below the log's start, Read asks
+// the replica for no records, only to check the leadership and to get the high watermark, and then reads the archive. If the
+// rest of the archive has expired or is a hole, the loop repeats at the log's start. A read of the disk gets nine tenths of
+// the caller's time.
 func (a *Archive) Read(ctx context.Context, s Shard, from stream.Offset, maxRecords, maxBytes int) (r replica.ReadResult, err error) {
 	diskCtx := ctx
 	if deadline, ok := ctx.Deadline(); ok { // the records read so far, or the cause, must still reach the caller
@@ -220,8 +224,11 @@ func (a *Archive) readError(p part, err error) error {
 	return &stream.Error{Kind: stream.Unavailable, Op: "archive.Read", Err: stream.WithReason(detail, stream.ReasonOf(err))}
 }
 
-// search returns the offset of the first record in [lo, p.end) that arrived at or after ms, or p.end.
-// Unless exact is set, search loads no chunk, and may return an earlier offset in the record's chunk.
+// search returns the offset of the first record in [lo, p.end) that arrived at or after ms, or p.end. Unless exact is set,
+// search loads no chunk, and may return an earlier offset in the record's chunk.
+//
+// It bisects by the first and last arrival times in the chunks' keys, and loads only a chunk that spans ms. A missing chunk
+// has no known first time. search first looks before it, and fails only if the result may lie in the missing range.
 func (a *Archive) search(ctx context.Context, p part, lo uint64, ms int64, exact bool) (uint64, error) {
 	if ms <= p.shard.GetArchive().GetFirstMs() {
 		return lo, nil

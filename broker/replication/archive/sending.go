@@ -45,7 +45,8 @@ func (j *job) archivedEnd() uint64 { return max(metadata.ArchivedEnd(j.meta), j.
 // isArchiveEmpty reports whether the archive has no visible record of the shard.
 func (j *job) isArchiveEmpty() bool { return j.archivedEnd() == j.meta.GetArchive().GetStart() }
 
-// beginUpload sets j.sending if the shard has a next chunk, and the node has room for another upload.
+// beginUpload sets j.sending if the shard has a next chunk, and the node has room for another upload. incomplete allows a
+// chunk that is smaller than Config.ChunkBytes.
 func (a *Archive) beginUpload(ctx context.Context, j *job, incomplete bool) error {
 	select {
 	case a.uploads <- struct{}{}:
@@ -80,7 +81,8 @@ func (a *Archive) beginUpload(ctx context.Context, j *job, incomplete bool) erro
 	return nil
 }
 
-// nextBatches returns the batches of the shard's next chunk, or none.
+// nextBatches returns the batches of the shard's next chunk, or none. A read that ends at the high watermark has not filled a
+// chunk, so its batches count only if incomplete is set.
 func (a *Archive) nextBatches(ctx context.Context, j *job, incomplete bool) ([]stream.Batch, error) {
 	if _, err := j.Latest(); err != nil {
 		return nil, nil // a new leader does not know yet which chunks its predecessor may have stored
@@ -93,7 +95,7 @@ func (a *Archive) nextBatches(ctx context.Context, j *job, incomplete bool) ([]s
 	}
 	next := j.next()
 	r, err := j.readChunk(ctx, stream.Offset(next), a.cfg.ChunkBytes)
-	// After a trim, the chunk would have a false hole.
+	// If a trim has passed next meanwhile, the read has skipped records, which the chunk would show as a hole.
 	if err != nil || len(r.Batches) == 0 || uint64(j.Log.Start()) > next {
 		return nil, err
 	}

@@ -57,7 +57,8 @@ func (a *Archive) listSizes(ctx context.Context, dir string, o uint64) ([]object
 	return parseKeys(dir, keys), sizes, err
 }
 
-// measure completes the size in a shard's change.
+// measure sets the archive's size in a shard's change. It first lists the archived chunks that the stored size does not cover
+// yet, and then adds this round's uploads. If the time until is up, the next round continues the listing.
 func (a *Archive) measure(ctx context.Context, j *job, until time.Time) error {
 	if j.meta.GetArchive().GetUnsure() {
 		return nil
@@ -92,8 +93,9 @@ func (j *job) size() *pb.ArchiveSize {
 	return size
 }
 
-// sizeFrom returns the size without the chunks below a new start. It returns nil if the leader must
-// measure again, because chunks are missing or because too many have expired.
+// sizeFrom returns the archive's size without the chunks below a new start, by subtracting those chunks. It returns nil to
+// make measure list the remaining chunks instead: if fewer offsets remain than have expired, if the expired chunks need more
+// than expiredListings, or if some of them are missing, so that their size is unknown.
 func (a *Archive) sizeFrom(ctx context.Context, j *job, start uint64) (*pb.ArchiveSize, error) {
 	size, o := j.size(), j.meta.Archive.Start
 	if start >= size.End || start-o > size.End-start {
@@ -113,8 +115,8 @@ func (a *Archive) sizeFrom(ctx context.Context, j *job, start uint64) (*pb.Archi
 	return &pb.ArchiveSize{End: size.End, Bytes: rest}, nil
 }
 
-// weigh returns the bytes of the archived offsets [from, reached), and whether chunks have all these
-// offsets. It lists one page, so reached can be below to.
+// weigh returns the bytes of the archived offsets [from, reached), and whether chunks have all these offsets. It lists one
+// page, so reached can be below to. Chunks can overlap, so each counts in proportion to the offsets that it contributes.
 func (a *Archive) weigh(ctx context.Context, j *job, from, to uint64) (reached, bytes uint64, whole bool, _ error) {
 	span, _ := spanAt(j.meta, from)
 	dir, to := dirOf(span.ClusterId, j.id, span.Era), min(to, span.End)

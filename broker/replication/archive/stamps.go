@@ -18,14 +18,18 @@ import (
 	"shardstream/stream"
 )
 
-// A copy of the bucket has the marker too, and a copy of the disks has the cluster's id. Stamps tell
-// them from the originals. A broker announces a new stamp in the metadata, stores it, and asks the
-// other brokers to read it. A broker that can't read the stamp has another copy of the bucket (T1). A
-// stamp that the metadata does not know comes from another copy of the cluster (T4).
+// The marker and the cluster's id can't reveal two mistakes: brokers that use different copies of the bucket, and a second
+// cluster that runs from copies of the disks. Stamps reveal both. A stamp is a small object whose key has a node's id, an
+// increasing number and a random token.
+//
+// A broker announces a new stamp in the metadata, stores it, and asks the other brokers to read it. A broker that can't read
+// the stamp has another copy of the bucket (T1). A stamp that the metadata has not announced comes from another copy of the
+// cluster (T4). The cluster that finds such a stamp stops uploading and deleting. It also stores an objection, an object that
+// tells the other copy to stop deleting.
 
 const (
-	// stampEvery is the longest time between two stamps of a node. A copy of the disks that is older
-	// than this finds an unknown stamp before it writes one, so the original continues.
+	// stampEvery is the longest time between two stamps of a node. A cluster that starts from an older copy of the disks
+	// finds a stamp that it does not know before it writes its own. So the copy stops, and the original keeps uploading.
 	stampEvery = 10 * time.Minute
 	// askTimeout limits the question to another broker, and fencedTimeout to a fenced broker. The other
 	// broker needs time for a call to the bucket, or a slow bucket would look like a copy.
@@ -49,8 +53,9 @@ type stamping struct {
 	seenBy string
 }
 
-// vouch returns nil if all brokers share this node's bucket, and no other copy of the cluster writes to
-// it. If uploads is set, an earlier stamp does not count as proof.
+// vouch returns nil if all brokers share this node's bucket, and no other copy of the cluster writes to it. It stores a new
+// stamp if uploads is set, if the peers have changed, or after stampEvery. Otherwise the last stamp is proof enough. Among
+// the peers' errors, a real failure takes precedence over a postponement.
 func (a *Archive) vouch(ctx context.Context, uploads bool) error {
 	if err := a.findOwnStamp(ctx); err != nil && !isPostponed(err) {
 		return err
@@ -76,8 +81,8 @@ func (a *Archive) vouch(ctx context.Context, uploads bool) error {
 	return nil
 }
 
-// readOwnStamp returns nil once this node has read from the bucket. A single broker has no peer that would
-// notice a missing right.
+// readOwnStamp returns nil once this node has read from the bucket. A single broker has no peer that would notice that the
+// credentials allow writes, but no reads.
 func (a *Archive) readOwnStamp(ctx context.Context) error {
 	if a.hasRead {
 		return nil
@@ -243,7 +248,8 @@ func (a *Archive) survey(ctx context.Context) (keys []string, _ error) {
 	return keys, nil
 }
 
-// unknownStamp returns the key of a stamp that the metadata has not announced, or "".
+// unknownStamp returns the key of a stamp that the metadata has not announced, or "". The metadata has only each node's
+// newest stamp. A lower number counts as a leftover. A higher number, or the same number with another token, is foreign.
 func unknownStamp(cluster *pb.ClusterInfo, keys []string) string {
 	for _, key := range keys {
 		_, s := parseStamp(key)

@@ -306,8 +306,9 @@ func (a *Archive) mayBeIncomplete(j *job) bool {
 		a.control.Clock.ArrivalMs()-j.oldestMs >= a.quiet().Milliseconds()
 }
 
-// isDue reports whether a shard's next chunk should be uploaded now. It counts the bytes on the disk, so
-// several complete chunks of compressed batches can wait, but no longer than an incomplete chunk.
+// isDue reports whether a shard's next chunk should be uploaded now. It estimates the waiting bytes from their share of the
+// log's offsets. These are stored bytes, whereas a chunk is complete by its decompressed size. So several complete chunks of
+// compressed batches can wait, but no longer than an incomplete chunk.
 func (a *Archive) isDue(j *job) bool {
 	if j.oldestMs == 0 {
 		return false
@@ -386,9 +387,12 @@ func (a *Archive) eachObject(ctx context.Context, dir string, o uint64, f func(o
 	}
 }
 
-// findEnd finds the chunks that the previous cluster has archived after the end in the metadata, as
-// far as the log lacks their records. The archive also gets the offsets of missing chunks, so that
-// readers do not skip them (T3).
+// findEnd settles an unsure archived end in a successor cluster. The previous cluster may have archived and trimmed more than
+// the recovered metadata knows, which leaves a gap between the archived end and the log's start. findEnd lists the previous
+// cluster's directory, and extends the archive over the gap, at most to the log's start.
+//
+// Offsets in the gap that no chunk has have either expired or been lost; see missing. If they may be lost, the archive covers
+// them too, so that readers get an error and do not skip them (T3).
 func (a *Archive) findEnd(ctx context.Context, j *job) error {
 	old, end := j.meta.Archive, metadata.ArchivedEnd(j.meta)
 	if j.edit().Found = true; j.start <= end {
@@ -435,13 +439,16 @@ func (a *Archive) missing(j *job, dir string, from, to uint64, afterMs, beforeMs
 	return false
 }
 
-// trim deletes the records from the log that are archived according to the metadata (T1), and older
-// than the local time or evicted.
+// trim deletes the records from the log that are archived according to the metadata (T1), and older than the local time or
+// evicted.
+//
+// If a trim stops at a time and not at an offset, the log learns the arrival time of its new first record, which each read
+// needs. So if the log continues after the archive, and no disk needs room, trim stops at the time of the last archived batch
+// at the latest.
 func (a *Archive) trim(j *job) {
 	sh := a.shardOf(j.id)
 	end, before := stream.Offset(metadata.ArchivedEnd(sh)), max(j.evictMs, a.control.Clock.ArrivalMs()-a.cfg.After.Milliseconds())
 	if j.Log.End() > end && j.evictMs == 0 {
-		// If the time ends the trim, the log learns its first arrival time, which each read needs.
 		before = min(before, metadata.ArchivedMs(sh))
 	}
 	if j.Log.Start() < end {

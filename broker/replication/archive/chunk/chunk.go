@@ -3,8 +3,9 @@
 // A chunk has the batches of a range of a shard's offsets, and never changes. Encrypted records stay
 // encrypted. The object has the batches byte for byte, or is compressed whole (zstd.go).
 //
-// A chunk's name is FROM-TO-LAST-CRC. If the object or one of its batches is compressed, or has origins,
-// -BYTES-CODEC follows. Earlier releases ignore such a name, so they never rely on a chunk that they can't read.
+// A chunk's name is FROM-TO-LAST-CRC, from the fields of Chunk. If the object or one of its batches is compressed, or the
+// batches come from a mirror, -BYTES-CODEC follows. Earlier releases ignore such a name, so they never rely on a chunk that
+// they can't read.
 package chunk
 
 import (

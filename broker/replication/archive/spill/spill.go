@@ -83,7 +83,8 @@ func (f *Folder) BytesOn(dir string) int64 {
 	return f.Bytes()
 }
 
-// Room returns how many more bytes the files may take. If that is negative, the owner must remove files.
+// Room returns how many more bytes the files may take. If that is negative, the owner must remove files. The files' own bytes
+// count as free, so that the limit of half the space does not shrink as the files grow.
 func (f *Folder) Room() int64 {
 	if f == nil {
 		return 0

@@ -4,6 +4,9 @@
 // heartbeats. The Raft leader's Judge turns the findings into one verdict for each broker. Only verdicts have effects.
 //
 // A wrong verdict costs a replica's place in the in-sync set or a move of leaderships, and never a record.
+//
+// A probe measures the network path between two brokers by sending data that the other side echoes. A trial is the use of
+// probes to confirm a suspicion. "Far slower" always means netpath.IsFarSlower.
 package gray
 
 import (

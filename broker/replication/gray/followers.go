@@ -14,7 +14,8 @@ import (
 // follower (waits.go). A probe must then show that the path to the other follower has room. Otherwise this node's own
 // link is the bottleneck, and the backlog has built up at one follower only by chance.
 
-// recovered is the most outlying time in the window with which a slow follower counts as well again.
+// recovered is the total of outlying waits (see type waits) up to which the finding about a follower may end. It is far below
+// persistTime, which begins a finding, so that findings do not come and go.
 const recovered = persistTime / 10
 
 // A suspect is a follower whose finding may begin or end.
@@ -23,7 +24,9 @@ type suspect struct {
 	waits
 }
 
-// reviewFollowers updates the findings about followers, and offers suspects for a trial.
+// reviewFollowers renews the findings about followers that are still slow, and offers two kinds of suspects for a trial: a
+// slow follower that seems to have recovered, and a follower whose outlying waits recur and far exceed the long waits for its
+// peer. If a trial is running, the offer is dropped, and the next second repeats it.
 func (d *Detector) reviewFollowers(all map[stream.NodeID]waits, suspects chan<- suspect) {
 	for node, w := range all {
 		peer := all[w.evidence.Peer]
@@ -50,7 +53,9 @@ func (d *Detector) checkFollowers(ctx context.Context, suspects <-chan suspect) 
 	}
 }
 
-// checkFollower begins or ends the finding about a follower.
+// checkFollower begins or ends the finding about a follower. A finding begins if the follower finds its own link slow. That
+// detects packet loss, whose waits recur but do not persist. It also begins if the waits persist, and the path to the other
+// follower has room. It ends only when the follower does not find its own link slow.
 func (d *Detector) checkFollower(ctx context.Context, s suspect) {
 	if d.hasFinding(s.node) {
 		if !d.cfg.Network.Suspect(ctx, s.node, [2]stream.NodeID{}) { // a lossy link can be lucky for some seconds

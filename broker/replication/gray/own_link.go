@@ -75,8 +75,12 @@ func (d *Detector) reportOwnLink(ctx context.Context, peers [2]stream.NodeID, se
 	}
 }
 
-// compare returns a finding if this node's paths to two peers are both far slower than the path between those, or else nil.
-// It fails if it has nothing to compare with.
+// compare returns a finding if this node's paths to two peers are both far slower than the path between those peers. A path
+// is slower if its echoes take far longer on average (it is narrow), or if its slowest echo stalls (it loses packets). Both
+// tests allow for the distance to the peer, and for this process's scheduling delay.
+//
+// compare returns nil if the path between the peers has little room either, which indicates a general overload. It fails if
+// it can't measure that path.
 func (d *Detector) compare(ctx context.Context, peers [2]stream.NodeID, sent traffic) (*pb.SlowBroker, error) {
 	between, err := d.cfg.Network.Measure(ctx, peers[0], peers[1], sent.echoBytes())
 	if err != nil || !sent.fitsIn(between) {

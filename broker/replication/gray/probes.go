@@ -41,7 +41,8 @@ func (b Brokers) Measure(ctx context.Context, from, to stream.NodeID, bytes int6
 	return netpath.Measure(ctx, conn, b.Budget, bytes, netpath.MaxMeasurement)
 }
 
-// Suspect ignores errors, because the broker also suspects itself once it leads busy shards.
+// Suspect implements Network. It returns false after an error. A lost request does little harm, because a broker also checks
+// its own link once it leads busy shards.
 func (b Brokers) Suspect(ctx context.Context, node stream.NodeID, peers [2]stream.NodeID) bool {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

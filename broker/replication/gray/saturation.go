@@ -12,6 +12,14 @@ import (
 	"shardstream/stream"
 )
 
+// This file recognises a disk that is slow only because of its load. Readers of old records saturate the disk of whichever
+// broker leads their shards. A verdict then moves the shard leaders, and the next broker's disk becomes slow in turn.
+//
+// So the Judge remembers the latency of a slow broker whose leaders it moves, as a LoadedDisk (track). If another broker then
+// gains leaders and shows a similar latency, while the first broker recovers, the LoadedDisk passes to that broker, and
+// counts one move (review). After saturationMoves moves, the disk counts as saturated, and findings about it cause no
+// verdict. A LoadedDisk's age is the time since it last explained its broker's latency.
+
 const (
 	// saturationMoves is how many moves of shard leaders a high latency must follow. One move can be a coincidence of two faults.
 	saturationMoves = 2

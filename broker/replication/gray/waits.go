@@ -83,7 +83,9 @@ type Follower struct {
 // IsShort reports whether a wait is too short to matter. Most are, and need no Follower.
 func IsShort(w replica.Wait) bool { return w.Took < minLate }
 
-// Waited counts a wait for an acknowledgement.
+// Waited counts a wait for an acknowledgement. The wait is long if, without minLate and the follower's syncs, it is still far
+// above the round trip to the follower. A long wait is also outlying if it is far above the wait for the shard's other
+// follower. Waits during a catch-up count only in anyLane, so they can prolong a finding, but never begin one.
 func (f *Follower) Waited(w replica.Wait) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

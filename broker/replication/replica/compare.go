@@ -8,8 +8,10 @@ import (
 	"shardstream/stream"
 )
 
-// This file has how a new leader gets the committed records that it may lack, because the shard has a spare
-// (I2), or because its log is unconfirmed (I29).
+// A new leader may lack committed records in two cases: the shard has a spare, so a commit may have skipped this replica
+// (I2), or the replica has just restarted and its disk may have lost writes (Replica.unconfirmed, I29). Such a leader first
+// compares its log with the logs that the followers describe in their handshake replies. If a follower's log continues the
+// leader's, the leader fetches the rest. Until the comparison ends, it serves no client and truncates no follower.
 
 const (
 	// fetchBytes is about the most bytes of batches in one answer to a Fetch.
@@ -19,11 +21,12 @@ const (
 	fetchLimit = 2 * time.Second
 )
 
-// compare fetches from a follower whose log continues the leader's. It ends the comparison once no such
-// follower is left, and enough members have nothing more to offer.
+// compare fetches from a follower whose log continues the leader's. It ends the comparison once no such follower is left, and
+// there are enough witnesses. A witness is an intact member whose log has nothing that the leader needs.
 //
-// At most spare members lack a committed record, so one of spare+1 has it. And the members that have
-// adopted this epoch leave the previous leader too few disks for another commit.
+// As many witnesses as the spare are enough. At most spare members lack a committed record, so the leader or one of its
+// witnesses has the record. And these spare+1 members have adopted this epoch, which leaves the previous leader too few disks
+// for another commit.
 func (r *Replica) compare() {
 	l := r.lead
 	if r.role != comparing || l.restarting {
@@ -62,8 +65,13 @@ func (r *Replica) compare() {
 	r.env.PushReady(source.node, Recent, r)
 }
 
-// otherSource reports whether a leader with an unconfirmed log must keep comparing, although no member offers
-// more. It waits a moment for all followers that run, and then fetches from those outside the in-sync set.
+// otherSource reports whether a leader with an unconfirmed log must keep comparing, although no member offers more records. A
+// restart can have removed the only intact replica from the in-sync set, so followers outside the set count too. source is
+// the follower to fetch from, or nil if the leader only waits.
+//
+// The leader waits for the replies of all eligible followers: for lostAfter from its election, or only for stallLimit once
+// any follower has replied. It waits longer for a follower that is known to have more records. compare ends any wait at
+// fetchLimit.
 func (r *Replica) otherSource(own logSummary) (source *cursor, waits bool) {
 	patience, silent := lostAfter, false
 	for _, c := range r.lead.cursors {
@@ -99,8 +107,9 @@ func (r *Replica) endComparison(own logSummary) {
 	}
 }
 
-// skipTo empties the log of a leader that ends before a member's start. The comparison waits until that is
-// durable, because the log reports the new durable end at once.
+// skipTo empties the leader's log, and lets it begin at a member's start, which lies after the leader's end. The records in
+// between have been trimmed, so they can't be fetched. The comparison waits until the restart is durable, because the log
+// reports the new durable end at once.
 func (r *Replica) skipTo(start stream.Offset) {
 	l := r.lead
 	l.restarting, r.hw = true, start

@@ -12,10 +12,19 @@ import (
 )
 
 // This file recognises a repeat, which is a retry of a put that the log already has (I22). A gateway's retry has the same
-// request id, and an AWS SDK's retry has the same invocation id and a higher attempt. A record's ordinal is its position
-// in the request.
+// request id. An AWS SDK's retry has the same invocation id, which identifies one call of the application, and a higher
+// attempt number. A record's ordinal is its position in the request. A gateway splits a request by shard, so a batch can have
+// the ordinals 0, 3 and 4.
+//
+// Attempts can arrive in any order, and the shard's throughput limits can cut one short. If only the first records of a batch
+// fit the limits, the leader stores nothing, and the gateway resends those records as a part (AppendOptions.Part).
 
-// remembered has the fields of a batch by which a repeat is recognised.
+// remembered is an entry of a dedupTable. It is one of three kinds:
+//   - The records [base, end) that the log has for one request.
+//   - A refusal, which says that a retry was throttled (see addRefusal).
+//   - A takeover (see takeovers.go).
+//
+// The last two kinds have no records. Their base and end are both the log's end at that time, which keeps the list sorted.
 type remembered struct {
 	request, invocation [16]byte
 	base, end           stream.Offset
@@ -44,8 +53,8 @@ type dedupTable struct {
 	from stream.Offset
 }
 
-// hashID returns a hash of an id. It uses both halves, because the ids of some clients differ in
-// only one half.
+// hashID returns a hash of an id. It uses both halves, because the ids of some clients differ in only one half. The
+// multiplier (2^64 divided by the golden ratio) and the rotation only mix bits. Hashes are never stored on disk or sent.
 func hashID(id [16]byte) uint64 {
 	return bits.RotateLeft64(binary.LittleEndian.Uint64(id[:8])*0x9E3779B97F4A7C15, 29) ^ binary.LittleEndian.Uint64(id[8:])
 }
@@ -56,7 +65,7 @@ func requestKey(id [16]byte) uint64 { return hashID(id) }
 // the slots.
 func invocationKey(id [16]byte) uint64 { return ^hashID(id) }
 
-// describe yields an entry for each request whose records b has.
+// describe yields an entry for each request whose records b has. A merged batch has one section for each of several requests.
 func describe(b stream.Batch) iter.Seq[remembered] {
 	return func(yield func(remembered) bool) {
 		var s remembered
@@ -79,7 +88,8 @@ func describe(b stream.Batch) iter.Seq[remembered] {
 	}
 }
 
-// ordinals summarises which records of a request a batch has.
+// ordinals summarises which records of a request a batch has, in a fixed size: the first ordinal, the last, and a hash of
+// all.
 type ordinals struct {
 	first, last uint16
 	hash        uint32 // FNV-1a
@@ -108,9 +118,9 @@ func ordinalsOf(b stream.Batch, n int) (o ordinals) {
 // consecutive reports whether n records have no gaps between their ordinals.
 func (o ordinals) consecutive(n int) bool { return int(o.last-o.first) == n-1 }
 
-// find returns the batch that b repeats, and how many of b's leading records that batch has. It returns
-// 0 if b is not a repeat. The SDK's invocation id counts only if one of the two batches is marked as a
-// retry. Otherwise a client that sends the same id with all requests would lose records.
+// find returns the entry that b repeats, and how many of b's leading records that entry has. It returns 0 if b is not a
+// repeat. part is AppendOptions.Part. The SDK's invocation id counts only if one of the two batches is marked as a retry.
+// Otherwise a client that sends the same id with all requests would lose records.
 func (t *dedupTable) find(b stream.Batch, part bool) (remembered, int) {
 	if t.list.len() == 0 {
 		return remembered{}, 0
@@ -132,18 +142,24 @@ func (t *dedupTable) find(b stream.Batch, part bool) (remembered, int) {
 	return remembered{}, 0
 }
 
-// commonRecords returns how many of b's leading records the remembered batch s has, if they have
-// the same request. Usually s has them all. But if the records exceeded the shard's limits, one of
-// the two batches has only the leading records.
+// commonRecords returns how many of b's leading records the entry s has, given that their ids match. part reports that b has
+// only the leading records of its attempt. The n records of s match in one of three ways:
+//   - b has the same n records. This is the usual case.
+//   - b begins with the n records, because the limits have cut the stored attempt short.
+//   - b is a part with fewer than n records, and another attempt was stored as a whole.
 //
-// commonRecords compares counts and lengths, not contents: an encrypted record has different bytes
-// in each attempt. Encryption may also have been switched on or off between the two attempts.
+// Two attempts can also bring different records of one request to this shard. After a reshard, an attempt omits the records
+// that a parent shard has reported as stored, and the other attempt may not have got that report. The first case below
+// detects this in three ways: the first ordinals differ, b's first n records reach past the last ordinal of s, or b has at
+// least n records and the summaries differ. A shorter b never has the same summary, so only the first two tests apply to it.
+//
+// commonRecords compares counts and lengths, not contents: an encrypted record has different bytes in each attempt.
+// Encryption may also have been switched on or off between the two attempts.
 func (s remembered) commonRecords(b stream.Batch, part bool) int {
 	n := int(s.end - s.base)
 	switch o := ordinalsOf(b, n); {
 	case o.first != s.first, o.last > s.last, o != s.ordinals && n <= b.Count():
-		// The attempts have different records, because a parent shard told only one of them what
-		// it has stored. To store records twice is better than to acknowledge missing ones (I19).
+		// The attempts have different records. Storing records twice is better than acknowledging missing ones (I19).
 		return 0
 	case n == b.Count() && int(s.length) == b.RecordBytes():
 		return n
@@ -183,7 +199,9 @@ func (t *dedupTable) add(b stream.Batch, now time.Duration) {
 	}
 }
 
-// mayRepeat reports whether any request in a merged batch is a retry, or has met another attempt in this shard.
+// mayRepeat reports whether any request in a merged batch is a retry, or has met another attempt in this shard. It does not
+// compare the full ids of the entries that it finds, because a false match only makes the gateway send the requests one by
+// one.
 func (t *dedupTable) mayRepeat(b stream.Batch) bool {
 	t.prefetchSections(b)
 	for i := range b.Sections() {
@@ -198,8 +216,8 @@ func (t *dedupTable) mayRepeat(b stream.Batch) bool {
 	return false
 }
 
-// addRefusal notes that an SDK retry exceeded the shard's limits. The table stores the refusal as a
-// batch without records at the log's end.
+// addRefusal notes that an SDK retry exceeded the shard's limits; see overtaken. A first attempt needs no entry, because no
+// earlier attempt can arrive after it.
 func (t *dedupTable) addRefusal(b stream.Batch, end stream.Offset, now time.Duration) {
 	if b.Attempt() > 1 {
 		t.push(remembered{invocation: b.InvocationID(), base: end, end: end, attempt: b.Attempt()}, now)
@@ -213,7 +231,8 @@ func (t *dedupTable) overtaken(b stream.Batch) bool {
 	return ok && s.invocation == b.InvocationID() && s.refused() && b.Attempt() < s.attempt
 }
 
-// refused reports whether s is a refusal, and not a stored batch.
+// refused reports whether s has no records. That is true for a refusal, and also for a takeover. A lookup by invocationKey
+// never finds a takeover, which has a key of its own.
 func (s remembered) refused() bool { return s.base == s.end }
 
 // push adds s as the newest entry, unless it has no id.
@@ -259,6 +278,12 @@ func (t *dedupTable) forgetFirst() {
 	t.count(-1)
 }
 
+// expire forgets entries from the front of the list, and stops at the first one that must stay. These rules apply in order:
+//   - An entry stays for stream.RepeatWindow after its since, which renewUncommitted can advance.
+//   - The entry of a signed request stays longer while there is room; see awaitsReplay. The entries behind it stay too.
+//   - If memory is nearly full, an entry goes despite both rules once its arrival time has left the window.
+//
+// When the list has shrunk to a quarter of its peak, expire also releases the unused memory.
 func (t *dedupTable) expire(now time.Duration) {
 	for t.list.len() > 0 && t.oldest < now-stream.RepeatWindow {
 		t.oldest = t.list.at(0).since
@@ -285,8 +310,9 @@ func (t *dedupTable) renewUncommitted(hw stream.Offset, now time.Duration) {
 	}
 }
 
-// awaitsReplay reports whether to keep s after RepeatWindow, because its signature may still be
-// valid. It returns false once maxReplayBytes or half of the memory is in use, to leave room for retries.
+// awaitsReplay reports whether to keep s after RepeatWindow. If the request id comes from a signature that may still be
+// valid, someone could send the same signed request again. awaitsReplay returns false once maxReplayBytes or half of the
+// memory is in use, to leave room for retries.
 func (t *dedupTable) awaitsReplay(s *remembered, now time.Duration) bool {
 	return s.request == stream.SignedID(s.request) &&
 		s.since >= now-stream.ReplayWindow &&
@@ -313,7 +339,8 @@ func (t *dedupTable) truncate(to stream.Offset) {
 	t.from = min(t.from, to)
 }
 
-// restore adds the batches that the log had when the process started, oldest first. It changes the slice.
+// restore puts old, the entries of the batches that the log had when the process started, before the current entries. It
+// skips those that a cut has removed while Restore was reading, since a cut lowers t.from. It modifies old.
 func (t *dedupTable) restore(old []remembered, now time.Duration) {
 	old = slices.DeleteFunc(old, func(s remembered) bool { return s.end > t.from })
 	if len(old) > 0 {

@@ -54,8 +54,8 @@ func (m *DedupBudget) EarlyEvictions() int64 { return m.early.Load() }
 // Duplicates returns how many repeats were recognised, and not stored again.
 func (m *DedupBudget) Duplicates() int64 { return m.duplicates.Load() }
 
-// full reports whether a replica that remembers the given number of batches must forget one
-// before it remembers another.
+// full reports whether a replica that remembers the given number of batches must forget one before it remembers another. Once
+// the limit is reached, a replica below its equal share may still grow, up to a total of twice the limit.
 func (m *DedupBudget) full(batches int) bool {
 	switch {
 	case m.Limit == 0 || batches == 0:
@@ -68,7 +68,8 @@ func (m *DedupBudget) full(batches int) bool {
 	return int64(batches) >= m.Limit/rememberedSize/m.sharers.Load() || m.Used() >= 2*m.Limit
 }
 
-// newest trims a list to the newest batches that fit a table, once the list uses twice as much.
+// newest trims a list to the newest batches that fit a table. It waits until the list has twice as many, so that Restore does
+// not move the whole list after each read.
 func (m *DedupBudget) newest(list []remembered) []remembered {
 	most := int(min(m.Limit/rememberedSize, maxTableBatches))
 	if most == 0 || len(list) < 2*most {

@@ -2,10 +2,14 @@ package replica
 
 import "hash/maphash"
 
-// slot is an element of repeats.slots, a hash table with linear probing that finds the newest entry with
-// a key. With thousands of busy shards, no table stays in the processor's cache, and each pointer of a Go
-// map costs a cache miss. Here a put touches one place for each id. To forget the oldest entry touches
-// none: its slots become stale, and the next rehash drops them.
+// slot is an element of dedupTable.slots, a hash table with linear probing that finds the newest entry with a key. With
+// thousands of busy shards, no table stays in the CPU cache, and each pointer of a Go map costs a cache miss. Here a put
+// touches one place for each id.
+//
+// Entries are numbered consecutively, and a slot names its entry by that number: list[i] has the number first+i. Forgetting
+// the oldest entry only increases first, and touches no slot. The entry's slots then point before the list, and the next
+// rehash drops them. A cut removes the newest entries, whose numbers are reused, so it must mark their slots as cutSlot.
+// Emptying those slots would end the probing for other keys too early.
 type slot struct {
 	tag    uint32 // from tagOf, or one of the constants below
 	number uint32 // the low bits of the entry's number
@@ -21,7 +25,7 @@ var tagSeed = maphash.MakeSeed()
 
 func tagOf(key uint64) uint32 { return max(cutSlot+1, uint32(maphash.Comparable(tagSeed, key))) }
 
-// home returns the index at which the probing for a tag begins.
+// home returns the index at which the probing for a tag begins. It scales the tag from [0, 2^32) to [0, len(slots)).
 func home(tag uint32, slots []slot) int { return int(uint64(tag) * uint64(len(slots)) >> 32) }
 
 // keys yields the keys by which the table finds s.
@@ -73,7 +77,8 @@ func (t *dedupTable) at(key uint64) (remembered, bool) {
 	return remembered{}, false
 }
 
-// index makes list[i] the newest entry with its keys.
+// index makes list[i] the newest entry with its keys. It rehashes when three quarters of the slots are taken, so probe always
+// reaches an empty slot.
 func (t *dedupTable) index(i int) {
 	for key := range t.list.at(i).keys {
 		if 4*t.taken >= 3*len(t.slots) {

@@ -11,7 +11,11 @@ import (
 // This file has how a leader changes its shard's in-sync set and spare. The leader describes its
 // followers as candidates, nextInSync picks the next set, and the leader proposes that set to the metadata.
 
-// changeInSync proposes the next change, if one is due.
+// changeInSync proposes the next change, if one is due. Only one proposal is pending at a time.
+//
+// The spare becomes 1 only if the set has more than two members and more than MinInSync, so that a commit without one member
+// is still on that many disks. A follower that is evicted although its broker runs has stalled, so it is barred (see
+// barFirst).
 func (r *Replica) changeInSync() {
 	l := r.lead
 	if l.pending != nil {
@@ -74,7 +78,12 @@ func (r *Replica) propose(p *pb.InSyncChange) {
 	r.env.ProposeInSync(r, p)
 }
 
-// candidates appends a description of each other replica to a list.
+// candidates appends a description of each other replica to a list. It marks a member as stalled if the member should leave.
+//
+// Without a spare, each commit waits for each member. So a member is stalled if it has made no progress for stallLimit while
+// the leader waits, or if it is on a slow node. With a spare, commits continue without it. A lack of progress then counts
+// only if the leader needs this very member: for its cut, for a seal, or to give up the spare. Otherwise the member leaves
+// only when it is down, or has lagged for lagLimit.
 func (r *Replica) candidates(others []candidate, now time.Duration) []candidate {
 	l := r.lead
 	end, tolerance := r.log.End(), r.env.Tolerance()

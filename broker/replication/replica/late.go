@@ -5,15 +5,17 @@ import (
 	"time"
 )
 
-// This file decides when a member gets new batches late. If a commit can do without a member, that
-// member gets its batches with the next high watermark (Env.WatermarkReady). So it writes and answers once
-// for many puts. Wrong decisions can make writes slow, but can't lose records.
+// This file decides when a member gets new batches late. If the shard has a spare, a commit can do without one follower, the
+// late member. The other members are prompt. The late member gets its batches with the next high watermark
+// (Env.WatermarkReady), so it syncs and responds once for many puts. Wrong decisions can make writes slow, but can't lose
+// records.
 
 // HedgeEvery is the time between two calls of Hedge, and how long a put waits for the prompt members
 // before the late member gets its batch too.
 const HedgeEvery = 3 * time.Millisecond
 
-// chooseLate chooses by node, so that all shards of a group choose the same.
+// chooseLate sets l.late to the member with the greatest node id, or to nil if the shard has no spare. All shards that this
+// node leads on the same brokers thus choose the same node, which saves that node's syncs.
 func (l *leadership) chooseLate() {
 	l.late = nil
 	for _, c := range l.cursors {

@@ -499,8 +499,9 @@ func (r *Replica) seal() {
 	}
 }
 
-// Tick repeats overdue proposals and handshakes, and proposes changes of the in-sync set. The
-// caller must call Tick every TickEvery until it returns false.
+// Tick repeats overdue proposals and handshakes, and proposes changes of the in-sync set. It also decides for which joining
+// followers the high watermark waits (cursor.awaited). The caller must call Tick every TickEvery until it returns false,
+// which it does once the shard is idle and no follower needs anything.
 func (r *Replica) Tick() bool {
 	r.mu.Lock()
 	defer r.unlock()

@@ -7,8 +7,11 @@ import (
 	"shardstream/stream"
 )
 
-// This file has what a leader does about a follower with records that the leader should have (I29). That
-// takes a disk that has lost its last writes, as after a snapshot or with a lost write cache.
+// This file handles a follower that has records which its leader should have (I29). That happens only if the leader's disk
+// has lost its last writes, as after a restore from a snapshot or with a lost write cache. The usual truncation could then
+// destroy the only copy of committed records, so the leader spares the follower: it postpones the cut.
+//
+// The leader has proof of the loss if the follower's high watermark is above the offset at which their logs diverge.
 
 // leaderLacks is the text of an alarm.
 const leaderLacks = "as a leader, it lacked records that a follower knew to be committed"
@@ -23,9 +26,11 @@ func missingCommitted(leader, other logSummary) *pb.LastCopy {
 	return &pb.LastCopy{Start: uint64(max(to, other.start)), Committed: uint64(other.hw), End: uint64(other.end)}
 }
 
-// divergenceOffset returns the offset from which the other log's records are not in the leader's history. Where the
-// leader has trimmed its records, its epochs still tell, as far back as both tables reach.
-// Before the end of a common epoch, tables differ only because damage has hidden the first batches of an epoch (I5).
+// divergenceOffset returns the offset from which the other log's records are not in the leader's history.
+//
+// reconcile assumes that the logs were equal wherever the leader has trimmed its records. The tables of epochs outlive those
+// records, and can show an earlier divergence, but only from the offset on that both tables cover. Differences before the end
+// of a common epoch do not count: there, tables differ only because corruption has hidden an epoch's first batches (I5).
 func divergenceOffset(leader, other logSummary) stream.Offset {
 	to, _, _ := reconcile(leader, other, false)
 	if len(leader.epochs) == 0 || len(other.epochs) == 0 {
@@ -72,12 +77,21 @@ func (r *Replica) offers(c *cursor, own logSummary) bool {
 	return to == own.end && c.theirs.start <= to && (r.view.Open || r.view.Sealing || c.theirs.end <= r.view.Final)
 }
 
-// spares reports whether a follower that has answered after the comparison must keep its log for now. If a
-// change of the metadata can end that, spares returns it too.
+// spares reports whether a follower that has replied after the comparison must keep its log for now. (This is unrelated to
+// the shard's spare.) It also returns the change of the metadata that resolves the situation, if one is possible yet.
+//
+// A follower is spared if there is proof, or if its log continues that of an unconfirmed leader. The first match decides:
+//   - The follower is a member. It becomes the leader, because this epoch can't have committed anything without it.
+//   - Its log is longer, and the leader has appended nothing. The leader names itself as successor, to get a new epoch whose
+//     comparison fetches the records. It does so only once for each follower; see recall.
+//   - There is no proof. The follower is truncated after all, because an ordinary crash of the leader looks the same.
+//   - New records may be committed at the same offsets, so the logs can't be joined. The follower's log is retired: it leaves
+//     the shard, and stays on its disk as a last copy for the operator.
+//   - Otherwise the leader waits for the remaining members.
 func (r *Replica) spares(c *cursor) (bool, *pb.InSyncChange) {
 	l := r.lead
 	proof := missingCommitted(r.summary(), *c.theirs)
-	// A high watermark from a disk is only a hint, so a longer log is reason enough for a leader in doubt.
+	// A follower's stored high watermark can be too low after a crash, so an unconfirmed leader needs no proof.
 	longer := (proof != nil || r.unconfirmed) && !c.matched && r.offers(c, l.elected)
 	successor := r.key.Replica
 	switch {

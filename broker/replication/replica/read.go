@@ -130,9 +130,9 @@ func (r *Replica) TrimBefore(ms int64, limit stream.Offset) {
 	}
 }
 
-// TrimTo deletes the committed records below an offset, if this replica leads. It is for a ledger, whose
-// later records replace them. So the trim waits until each member has those: a member that has neither
-// would be useless to an operator who has lost the others.
+// TrimTo deletes the committed records below an offset, if this replica leads. It is for the compaction of a ledger, which
+// first appends records that replace the old ones. With a spare, a member can lack the new records, so the trim waits until
+// each member has them. A member with neither the old nor the new records would be useless if the other disks were lost.
 func (r *Replica) TrimTo(start stream.Offset) {
 	r.mu.Lock()
 	defer r.unlock()
@@ -214,6 +214,9 @@ type Source struct {
 }
 
 // ReadWith is like Read, but reads the log through a source.
+//
+// The log limits a read by stored bytes, whereas the caller limits records and decompressed bytes. So each step estimates the
+// stored bytes from the size of the last batch's records, and from how well the last read was compressed (Replica.saving).
 func (r *Replica) ReadWith(source Source, from stream.Offset, cutoff int64, maxRecords, maxBytes int) (ReadResult, error) {
 	began := r.env.Elapsed()
 	hw, settled, err := r.serving("replica.Read")

@@ -13,10 +13,14 @@
 //   - The high watermark is the offset below which all records are committed.
 //   - A cut is a truncation of a follower's log, which makes that log a prefix of the leader's.
 //   - A repeat is a client's or a gateway's retry of a put.
+//   - A log's durable end is the offset after its last synced record.
+//   - A hole is a range of offsets that a log lacks, because an operator has accepted the loss of those records.
+//   - A ledger is an internal stream that stores the state of a queue or of the lease store.
+//   - A batch with origins has records that a mirror has copied from another stream. A promotion ends the copying.
 //
-// The package keeps this invariant: each committed record is on the disks of the metadata's in-sync
-// set, except for as many members as the shard's spare (I2, I3). So the metadata can elect any member,
-// which then compares its log with that many others.
+// The package keeps this invariant: each committed record is on the disks of the metadata's in-sync set, except for as many
+// members as the shard's spare (I2, I3). So the metadata can elect any member, which then compares its log with that many
+// others.
 package replica
 
 import (
@@ -214,7 +218,8 @@ type Replica struct {
 	// unconfirmed is set from the opening of a used log until the replica has caught up with a leader. The
 	// disk may have lost its last writes (I29).
 	unconfirmed bool
-	// recalled has the epoch that this replica has begun to fetch from a follower. It does so once for each.
+	// recalled has, by follower, the epoch that this replica has requested in order to fetch that follower's records. It
+	// requests at most one such epoch for each follower; see spares.
 	recalled map[stream.ReplicaID]stream.Epoch
 
 	up upstream // used while following

@@ -7,7 +7,11 @@ import (
 	"shardstream/stream"
 )
 
-// This file has a leader's part in the handling of slow followers. The cluster decides which nodes are slow.
+// This file has a leader's part in the handling of slow followers. Package gray decides which nodes are slow, from the waits
+// that leaders report here.
+//
+// A follower that would slow down puts is barred: it still gets all batches, but stays out of the in-sync set. The bar yields
+// while the follower is required, because the shard would otherwise have too few members or could not finish a move.
 
 // A Wait is the time that a follower has taken to acknowledge a batch, or has taken so far.
 type Wait struct {
@@ -50,7 +54,11 @@ func (r *Replica) isBarred(c *cursor, now time.Duration) bool {
 	return now < c.barredUntil || r.isOutlier(c)
 }
 
-// isRequired reports whether a follower belongs in the in-sync set even if it slows down puts.
+// isRequired reports whether a follower belongs in the in-sync set even if it slows down puts. That is so if too few other
+// members will stay up, or if a move waits for the follower. There are two exceptions:
+//   - A follower that has stalled even while it was required (isBarStrict) returns early only if puts can't commit without
+//     it.
+//   - A member on a slow node is not required if a caught-up follower can take its place.
 func (r *Replica) isRequired(c *cursor, now time.Duration) bool {
 	isMember := slices.Contains(r.lead.inSync.members, c.replica)
 	running, lasting := r.membersWithout(c)
@@ -135,8 +143,13 @@ func (p *pace) measure(durable, end stream.Offset, now time.Duration) {
 // steadyAfter is the time after which a follower that keeps pace is not expected to come any closer by itself.
 const steadyAfter = 10 * time.Second
 
-// ticksToAwait returns how long the high watermark should wait for a follower, so that it can join. It returns 0 if the
-// follower is too far behind.
+// ticksToAwait returns for how many ticks the high watermark should wait for a follower, so that it can join. In a busy
+// shard, a slower follower would otherwise never reach the high watermark. Puts wait meanwhile, so the time depends on the
+// case:
+//   - A required follower that is caught up gets lagLimit.
+//   - A follower that is at most one tick behind gets awaitTicks.
+//   - A follower that has kept pace for steadyAfter, but never comes that close, gets lagLimit.
+//   - Any other follower gets 0.
 func (r *Replica) ticksToAwait(c *cursor, now time.Duration) int {
 	switch {
 	case r.isCaughtUp(c, now) && r.isRequired(c, now):

@@ -2,9 +2,12 @@ package replica
 
 import "shardstream/stream"
 
-// A takeover says that one attempt has taken over an SDK's call (I22). Gateways need takeovers if they
-// choose shards by load, because two attempts then send the same record to different shards. A takeover
-// is an entry without records in the table of repeats. Only the leader that got it knows it.
+// A takeover says that one attempt has taken over an SDK's call (I22). Gateways need takeovers if they choose shards by load,
+// because two attempts then send the same record to different shards, and no single shard sees the duplicate. So a retry
+// first takes over the call at every shard leader, and learns which of its records each shard has stored. From then on, these
+// leaders refuse a delayed earlier attempt.
+//
+// A takeover is an entry without records in the dedupTable. It is not replicated, so only the leader that got it knows it.
 
 // takeoverKey returns a key that differs from the other keys of the id.
 func takeoverKey(id [16]byte) uint64 { return hashID(id) ^ 0x5555555555555555 }

@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// assumedTimeout stands for the deadlines of a frame's puts, which it does not carry. It is below the gateway's default.
+	// assumedTimeout is how long the puts of a frame, which is one message of the stream, may wait for a busy disk. A frame
+	// does not carry their deadlines, so this value is below the gateway's default timeout.
 	assumedTimeout = 8 * time.Second
 	// leaseFrameBytes is the size from which a message takes no more results of lease calls, which can contain items.
 	leaseFrameBytes = 1 << 20

@@ -30,7 +30,9 @@ func (h *Host) expire(ctx context.Context) {
 	}
 }
 
-// trim removes a shard's records before the cutoff, if that is worth a search of the disk or needs none.
+// trim removes a shard's records before the cutoff. Finding the cutoff's offset costs a read of the disk. So trim skips the
+// expired records unless the oldest has waited for trimSlack, the disk is full, or all records have expired, which needs no
+// search. It always removes the records that a user or a size limit has trimmed.
 func (h *Host) trim(s *hosted, cutoff int64) {
 	oldest, _ := s.log.Arrival(s.log.Start())
 	if oldest > cutoff-trimSlack.Milliseconds() && s.log.LastArrival() >= cutoff && !h.records.DiskFull() {
@@ -57,7 +59,11 @@ func (h *Host) onDiskFor(s *pb.Stream) time.Duration {
 	return retention
 }
 
-// alignWithArchive makes a recovered log continue the archive (T3).
+// alignWithArchive makes the log from which an operator has recovered a shard continue the archive (T3). It does nothing for
+// other replicas, whose s.recovered is nil. The chosen log can contradict the archive in three ways:
+//   - It ends before the archive does. It then restarts empty at the archived end, so that new records get later offsets.
+//   - It has a hole at archived offsets. It is trimmed past these, so that readers get them from the archive.
+//   - Its batch at the archived end is not the archive's last batch. It is trimmed past that batch.
 func (h *Host) alignWithArchive(s hosting) error {
 	log, end := h.records.Replica(s.key), stream.Offset(metadata.ArchivedEnd(s.recovered))
 	if log.End() < end && s.recovered.GetSpare() == 0 { // with a spare, another member has the rest

@@ -12,9 +12,12 @@ import (
 	"shardstream/stream"
 )
 
-// This file finds the offsets of checkpoints in a mirrored shard. A search ends at the shard's start both for a reader
-// that has lost records, and for one that had finished exactly the removed records. To tell them apart, the leader uses
-// what an earlier search found, or else the counters of the sequence numbers.
+// This file finds the offsets of consumers' checkpoints in a mirrored shard, to compute their lag. A checkpoint is the
+// sequence number of the last record that a reader has processed.
+//
+// If a checkpoint's record has expired or been trimmed, the search ends at the shard's start. That can mean that the reader
+// has lost records, or that it had finished exactly the removed ones. So an offset is exact only if it is above the start, or
+// 0. For any other offset, the leader uses what an earlier search found, or else the counters in the sequence numbers.
 
 // maxLocated limits the checkpoints that a shard remembers.
 const maxLocated = 32
@@ -53,6 +56,9 @@ func (c *checkpointHints) resolve(number string, offset uint64, exact bool) (_ u
 
 // findCheckpoints sets the offsets of the readers that a query names by their sequence numbers. An offset is below the
 // shard's start if the reader is known to have lost records.
+//
+// Each search begins at the record before the reader's last offset. Without a last offset, the subtraction wraps around to
+// the highest offset, so the search begins at the shard's end.
 func (h *Host) findCheckpoints(ctx context.Context, s *hosted, q *pb.ProgressQuery, p *pb.ShardProgress) error {
 	for i, number := range q.Checkpoints {
 		if int(i) >= len(p.Readers) {

@@ -165,6 +165,9 @@ func (s *Data) submit(batches []*pb.ShardBatch, results []appendResult, began ti
 	}
 }
 
+// appendOne checks a batch against the stream's metadata, and passes it to the shard's leader. If it returns nil, the leader
+// calls r.done with the outcome. The leader stamps its epoch only on a batch that it stores, so a batch that still has epoch
+// 0 after a successful Append was a repeat.
 func (s *Data) appendOne(sb *pb.ShardBatch, options replica.AppendOptions, r *appendResult) error {
 	b, err := stream.CheckUnstamped(sb.Batch)
 	if err != nil {
@@ -271,6 +274,9 @@ func isTooLarge(req *pb.ReadRequest, r replica.ReadResult) bool {
 	return req.MaxBatchBytes > 0 && len(r.Batches) > 0 && r.Batches[0].UncompressedLen() > int(req.MaxBatchBytes)
 }
 
+// read reads a shard, and charges the read to the shard's limits and traffic. Internal readers, such as queues, set
+// req.ForQueue and are exempt from the limits. If the first batch is too large for the caller, its bytes are not charged. The
+// caller then asks again with req.Repeated, which does not count as another call.
 func (s *Data) read(ctx context.Context, req *pb.ReadRequest, space *rpc.Space, hold *membudget.Hold) (replica.ReadResult, error) {
 	id, from := shardOf(req.Shard), stream.Offset(req.Offset)
 	forQueue := req.ForQueue
@@ -337,6 +343,8 @@ func (s *Data) FindRepeat(_ context.Context, req *pb.FindRepeatRequest) (*pb.Fin
 	return response, nil
 }
 
+// findRepeat looks for a request's records. If req has a Claimant, that attempt first takes over the call (see
+// replica.Replica.TakeOver), so that no earlier attempt can store records after the lookup.
 func (s *Data) findRepeat(req *pb.FindRepeatRequest) (replica.Repeat, error) {
 	var request, invocation [16]byte
 	if len(req.RequestId) != len(request) || len(req.InvocationId) != len(invocation) {

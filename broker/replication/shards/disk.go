@@ -72,6 +72,10 @@ func (r *diskReporter) report(ctx context.Context) time.Duration {
 }
 
 // evictBefore returns the arrival time before which records should leave this disk for the archive, or 0.
+//
+// It asks for an eviction if the disk will pass its high-water mark within evictionLead at its present growth, or if the
+// controller needs room for copies. The eviction should take the disk evictionDepth below the mark, and free at least what
+// the copies lack and twice minEviction. If the disk is almost full, it asks for all records that the archive takes.
 func (r *diskReporter) evictBefore(disk placement.Disk) int64 {
 	now, soon := r.host.clock.Since(), int64(0)
 	if r.lastAt != 0 && now > r.lastAt {

@@ -26,8 +26,12 @@ func (h *Host) findTime(ctx context.Context, s *hosted, ms int64) (stream.Offset
 	return max(first, own), err
 }
 
-// findCopyTime returns the offset of the first visible copy that arrived at its source at or after a time, or else the
-// end of the copies. promoted is the shard's PromotedSecond. It uses the archive only if the log does not decide.
+// findCopyTime returns the offset of the first visible copy that arrived at its source at or after a time, or else the end of
+// the copies. promoted is the shard's PromotedSecond.
+//
+// No index has the source's times, so findCopyTime searches the batches. The landmarks of earlier searches narrow the range.
+// If the shard has archived records, it reads the log's first batch beforehand: that landmark shows whether the result lies
+// in the log, in which case the search needs no download.
 func (h *Host) findCopyTime(ctx context.Context, s *hosted, ms, promoted int64) (stream.Offset, error) {
 	known := &h.memoOf(s).landmarks
 	end, err := s.Latest()

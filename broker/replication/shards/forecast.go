@@ -39,6 +39,7 @@ type streamGrowth struct {
 	most          float64 // bytes to which a size limit or the archive keeps the stream
 }
 
+// add counts a period of a log. Its bytes count as recent in proportion to the part of the period that lies in rateWindow.
 func (g *streamGrowth) add(p recordlog.Period, nowMs int64) {
 	inWindow := float64(p.LastMs+1-(nowMs-rateWindow.Milliseconds())) / float64(max(0, p.LastMs-p.FirstMs)+1)
 	g.bytes += float64(p.Bytes)
@@ -46,17 +47,21 @@ func (g *streamGrowth) add(p recordlog.Period, nowMs int64) {
 	g.age = max(g.age, float64(nowMs-p.FirstMs)/1000)
 }
 
+// rate returns the current rate in bytes per second. A stream that is younger than rateWindow is averaged over its age.
 func (g *streamGrowth) rate() float64 {
 	return g.recent / min(max(g.age, g.ancestorsAge, minRateWindow.Seconds()), rateWindow.Seconds())
 }
 
-// sizeIn returns the stream's bytes after some seconds. It assumes that the present records arrived evenly.
+// sizeIn returns the stream's bytes after some seconds: the share of the present bytes that is left by then, plus the new
+// bytes that have not expired themselves. It assumes that the present records arrived evenly. So if they span 10 hours and
+// stay for 24, all are left for 14 more hours, and then a tenth expires in each hour.
 func (g *streamGrowth) sizeIn(seconds float64) float64 {
 	left := min(max((g.keep-seconds)/max(min(max(g.age, g.archivedAge), g.keep), 1), 0), 1)
 	return min(g.bytes*left+g.rate()*min(seconds, g.keep), g.most)
 }
 
-// fullIn returns after how many seconds the streams have grown by room, to within a twentieth, or 0 if they never do.
+// fullIn returns after how many seconds the streams have grown by room, or 0 if they never do. Their total can fall and rise,
+// so it tries the times in order, in steps of 5%.
 func fullIn(streams []*streamGrowth, room int64) float64 {
 	longest := float64(stream.Retentions.Max) * time.Hour.Seconds() // no stream grows after that
 	for seconds := 1.0; seconds < longest; seconds = math.Ceil(seconds * 1.05) {
@@ -93,7 +98,8 @@ func (h *Host) DiskStatus() *pb.DiskStatus {
 	return status
 }
 
-// growth returns the streams that have records on this disk, except ledgers, which compaction keeps small.
+// growth returns the streams that have records on this disk, except ledgers, which compaction keeps small. If the archive
+// keeps up and takes a stream, that stream's most is 0, because evictions remove its records before the disk is full.
 func (h *Host) growth(archiveKeepsUp bool) []*streamGrowth {
 	state, nowMs := h.meta.State(), h.clock.ArrivalMs()
 	byID := make(map[uint64]*streamGrowth)

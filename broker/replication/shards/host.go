@@ -1,6 +1,15 @@
-// Package shards serves the replicas of one node. It creates and deletes them as the
-// metadata says, replicates records between brokers, and serves reads, writes and
-// subscriptions.
+// Package shards serves the replicas of one node. It creates and deletes them as the metadata says, replicates records
+// between brokers, and serves reads, writes and subscriptions. Package replica has the replication protocol.
+//
+// These terms recur:
+//   - A record is visible if it is committed, and has neither expired nor been trimmed.
+//   - A ledger is an internal stream that stores the state of a queue or of the lease store.
+//   - A mirrored shard has records that a mirror has copied from a source stream. Each copied record has an origin: its
+//     sequence number and arrival time at the source, which are what clients see. The log's index has the time of the copy.
+//   - A promotion ends the copying, and the shard then takes puts. The sequence numbers of these later records have the
+//     promoted second (metadata.PromotedSecond) in place of the shard's creation time, so they sort after the copied ones.
+//   - A recovery is an operator's acceptance of lost records in a shard. It can leave a hole, a range of offsets without
+//     records.
 package shards
 
 import (

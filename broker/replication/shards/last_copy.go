@@ -25,7 +25,11 @@ const (
 	copyReadBytes    = 1 << 20
 )
 
-// planSuperseded decides what happens to the copies that have left a shard.
+// planSuperseded decides what happens to the copies on this disk that have left a shard:
+//   - A last copy stays until an operator releases it.
+//   - A released last copy, or a copy that a recovery has ended, has its files set aside before it is dropped.
+//   - An empty copy is dropped.
+//   - Any other copy is a leftover, which dropLeftovers first compares with the leader's log.
 func (h *Host) planSuperseded(p *plan, shard *pb.Shard, gone []stream.ReplicaKey) {
 	ended := endedByRecovery(shard, gone)
 	for _, key := range gone {

@@ -32,8 +32,9 @@ func (h *Host) memoOf(s *hosted) *recordMemo {
 // maxLandmarks is enough for several searches.
 const maxLandmarks = 128
 
-// landmarks has the source's arrival times of the copied records that recent searches have read. With them, a search
-// that has run out of time in the archive continues where it stopped.
+// landmarks has the offsets and source arrival times of the copied records that recent searches by time have read. These
+// times never decrease with the offset, so each landmark bounds any later search from one side. A search that has run out of
+// time in the archive thus continues where it stopped.
 type landmarks struct {
 	mu   sync.Mutex
 	list []landmark // the newest last
@@ -44,7 +45,8 @@ type landmark struct {
 	arrivalMs int64
 }
 
-// add remembers the records of a batch that are next to a time.
+// add remembers the batch's last record before a time, and its first record from that time on. If the whole batch lies on one
+// side of the time, that is one record.
 func (l *landmarks) add(b stream.Batch, ms int64) {
 	if !b.HasOrigins() {
 		return

@@ -18,8 +18,12 @@ func (h *Host) metadataOf(s *hosted) *pb.Shard {
 	return h.meta.State().Shard(uint64(id.Stream), id.Number)
 }
 
-// findNumber returns the offset of the first visible record whose sequence number is at least, or above, a number of
-// the shard. The search begins at the offset near.
+// findNumber returns the offset of the first visible record whose sequence number is at least number, or above it if after is
+// set. The search begins at the offset near.
+//
+// In a promoted shard, the creation time in the number shows where it comes from. Before the promoted second, it belongs to a
+// copied record, and needs a search. With the promoted second, it is this cluster's, and its counter is the offset plus one.
+// After the promoted second, the source has made it, and it stands for the first record after the promotion.
 func (h *Host) findNumber(ctx context.Context, s *hosted, number string, after bool, near stream.Offset) (stream.Offset, error) {
 	n, err := stream.ParseSequence(number)
 	if err != nil {
@@ -58,8 +62,13 @@ func (h *Host) findOrigin(ctx context.Context, s *hosted, near stream.Offset, re
 	return searchOrigins(lo, hi, near, reached, func(o stream.Offset) (stream.Batch, error) { return h.batchFrom(ctx, s, o) })
 }
 
-// searchOrigins returns the offset of the first record in [lo, hi) whose origin has reached a position, or hi. Its steps
-// double from near on, because most readers are close to the end, and older batches cost a read of the disk or the archive.
+// searchOrigins returns the offset of the first record in [lo, hi) whose origin has reached a position, or hi. reached must
+// be false up to some record, and true from there on. batchFrom returns the first batch that ends after an offset.
+//
+// It is an exponential search. Its steps double from near on, but never exceed half of the remaining range. Most readers are
+// close to near, and older batches cost a read of the disk or the archive. Each probe reads one batch. If all its records
+// have reached the position, the search continues before it. If none has, it continues after it. Otherwise the batch has the
+// result.
 func searchOrigins(lo, hi, near stream.Offset, reached func(stream.Origin) bool, batchFrom func(stream.Offset) (stream.Batch, error)) (stream.Offset, error) {
 	found := hi // no record lies in [hi, found)
 	for step := stream.Offset(1); lo < hi; {

@@ -287,7 +287,10 @@ func (p *peers) openStream(ctx context.Context, cancel context.CancelCauseFunc, 
 	return out, nil
 }
 
-// push sends the local leaders' messages on one lane to a peer.
+// push sends the local leaders' messages on one lane to a peer. Each pass of its loop builds one frame from the replicas in
+// the queue. A replica that has only a new high watermark waits in marks for markDelay, and then joins the queue.
+//
+// The CatchUp lane is paced. Each frame first uses the credit from peer.deferred, and only the rest waits for p.catchUp.
 func (p *peers) push(ctx context.Context, q *peer, lane replica.Lane, out grpc.BidiStreamingClient[pb.PushFrame, pb.AnswerFrame]) error {
 	pinging := time.NewTimer(link.UntilHeartbeat())
 	defer pinging.Stop()

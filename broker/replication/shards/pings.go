@@ -37,7 +37,12 @@ type pinger struct {
 	wasLate      bool          // the lease was older than lateLease at the previous heartbeat
 }
 
-// beat must be called once per heartbeat. It returns the ping to send, or 0.
+// beat must be called once per heartbeat. It returns the ping to send, or 0. A ping is its own sending time, which the peer
+// echoes.
+//
+// A ping is due every distanceBeats, to measure the round trip. While the read lease is at risk, a follower's node gets one
+// at each heartbeat. With more than pingsPerBeat such nodes, each gets one only every few heartbeats. A node that has not
+// responded for uselessAfter gets none for the lease, because its responses would come too late to prove anything.
 func (p *pinger) beat() uint64 {
 	p.beats++
 	now, confirmed := p.peers.elapsed(), time.Duration(p.peer.confirmed.Load())
@@ -58,8 +63,8 @@ func (p *pinger) beat() uint64 {
 	return uint64(now)
 }
 
-// reviewLease reports whether reads may soon depend on pings. Responses that are steadily late, as on an overloaded
-// network, still renew the lease in time.
+// reviewLease reports whether reads may soon depend on pings: the raft leader's response has just become late, or the lease
+// is about to end. Responses that are steadily late, as on an overloaded network, still renew the lease in time.
 func (p *pinger) reviewLease() (isAtRisk bool) {
 	if p.peers.host.answered == nil {
 		return true

@@ -63,6 +63,9 @@ func (s *Data) Progress(ctx context.Context, req *pb.ProgressRequest) (*pb.Progr
 	return response, nil
 }
 
+// shard responds to the query for one shard. It finds the visible range and each reader's offset. For each reader that is
+// behind, it then finds the arrival time of the next record and, if the query asks, a span: the next records, up to about
+// q.SpanBytes. An arrival time is estimated if the log does not have it in memory, and the call has used up its reads.
 func (c *progressCall) shard(ctx context.Context, q *pb.ProgressQuery, nowMs int64) (*pb.ShardProgress, error) {
 	id := shardOf(q.Shard)
 	h, err := c.host.reading(id)
@@ -148,7 +151,9 @@ func (c *progressCall) identify(ctx context.Context, h *hosted, r *pb.ReaderProg
 	r.Sequence = b.SequenceFrom(o, metadata.CreatedSecond(c.host.metadataOf(h))).String()
 }
 
-// span measures the span of a reader at o.
+// span returns the end and the size of the span of a reader at o. Unless q.Stored is set, it counts decompressed bytes, which
+// the log estimates from samples of its batches. So span samples the first batch, guesses the end, samples up to that guess,
+// and measures again.
 func (c *progressCall) span(log *recordlog.Replica, o, end stream.Offset, q *pb.ProgressQuery) (stream.Offset, int64) {
 	maxBytes := int64(min(q.SpanBytes, recordlog.Unlimited))
 	if q.Stored {

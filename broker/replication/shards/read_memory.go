@@ -22,8 +22,11 @@ type boundedRead struct {
 	evenTrimmed          bool       // see isCopierRead
 }
 
-// readBounded returns batches, and leaves their size reserved in hold, which the caller
-// must release.
+// readBounded returns batches, and leaves their size reserved in hold, which the caller must release.
+//
+// A read from the disk reserves its greatest possible size first, and shrinks the reservation afterwards. A read from memory
+// or from the archive reserves afterwards. If the budget has no room then, readBounded drops the batches, waits for that much
+// memory, and reads the same records again. So a reader that waits holds no batches.
 func (h *Host) readBounded(ctx context.Context, s *hosted, q boundedRead, hold *membudget.Hold) (replica.ReadResult, error) {
 	isRecent := q.from >= s.log.RecentStart()
 	share := h.readShare(s, isRecent)

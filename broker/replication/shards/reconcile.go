@@ -197,6 +197,10 @@ func (h *Host) reconcileShards(ctx context.Context, state *metadata.State) error
 	return nil
 }
 
+// planShard adds the steps that one shard needs to the plan. It stops serving a shard that is deleted or expired, or has no
+// replica on this node, and removes the replicas that a command has ended. It creates a replica that the metadata lists as
+// new. A replica that is missing from the disk or corrupt is reported as suspect and not served, unless an operator has
+// accepted the loss of the corrupt range. Any other replica is served with the shard's current view.
 func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, corrupt map[stream.ReplicaKey][]recordlog.Corruption) {
 	delete(h.suspected, id)
 	shard := state.Shard(uint64(id.Stream), id.Number)
@@ -261,7 +265,8 @@ func (h *Host) planShard(p *plan, state *metadata.State, id stream.ShardID, corr
 		}
 	}
 	if mine.State == pb.ReplicaState_REPLICA_STATE_SUSPECT {
-		// The verdict ends with its reason (I27). If the shard has a leader, a new copy replaces this one.
+		// A suspect replica that proves intact is reported as verified, so that an offline shard can elect it (I27). If the
+		// shard has a leader, a new replica replaces this one instead.
 		if shard.Leader == 0 && onDisk.Intact() {
 			ref.Verified = true
 			p.report = append(p.report, ref)

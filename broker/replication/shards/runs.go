@@ -8,7 +8,10 @@ import (
 	"shardstream/stream"
 )
 
-// A gateway that samples partition keys chooses among runs of batches. Only the gateway can read the keys, which may be encrypted.
+// A gateway samples a shard's partition keys by reading some of its records. Only the gateway can read the keys, which may be
+// encrypted. So the shard leader only divides the log into runs, which are consecutive batches with their numbers of records
+// and bytes, and the gateway chooses which runs to read.
+
 const (
 	// A run ends once it has runBytes, or runRecords, or its share of usualRuns if that is more.
 	runBytes   = 32 << 10
@@ -21,7 +24,9 @@ const (
 	scanStep   = 256 << 10
 )
 
-// runsOf returns ShardProgress.Runs for the records [from, end).
+// runsOf returns ShardProgress.Runs for the records [from, end). If these exceed maxScanned, it samples them evenly: after
+// each read, it skips skipsPerRead times as many records as it has read. It returns nil after an error, when the time is up,
+// or beyond maxRuns, because runs from only the beginning would not represent the range.
 func (c *progressCall) runsOf(ctx context.Context, log *recordlog.Replica, from, end stream.Offset) (runs []*pb.BatchRun) {
 	ctx, cancel := context.WithDeadline(ctx, c.began.Add(maxProgressTime))
 	defer cancel()

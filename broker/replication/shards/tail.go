@@ -46,7 +46,8 @@ type tailReader struct {
 	hold    membudget.Hold // their memory
 }
 
-// A tailCredit limits one event.
+// A tailCredit is the gateway's permission to send one event, with the limits of that event. A reader gets its next credit
+// only when the gateway asks for more, so a slow client causes no queue here.
 type tailCredit struct {
 	maxBytes int      // of stored batches
 	avoid    []string // nodes to which the event must not refer

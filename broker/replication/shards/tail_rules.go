@@ -64,9 +64,11 @@ type subscription struct {
 	epoch    atomic.Uint32 // the shard's epoch at the last event; 0 before the first event
 }
 
-// start starts or resumes a consumer's subscription, which replaces any running subscription.
-// Kinds: Invalid, LimitExceeded, AlreadyExists, and WrongState if a subscription is resumed after
-// another has replaced it.
+// start starts or resumes a consumer's subscription, which replaces any running subscription. A gateway resumes a
+// subscription after a broken connection or a change of the leader. That is no new call of the client, so the limits on calls
+// do not apply, but it fails if a younger subscription has started meanwhile.
+//
+// Kinds: Invalid, LimitExceeded, AlreadyExists, and WrongState if a subscription is resumed after another has replaced it.
 func (s *subscriptions) start(sub *pb.Subscription, now time.Duration) (*subscription, error) {
 	const op = "broker.subscribe"
 	if len(sub.Id) != 16 {
@@ -107,7 +109,8 @@ func (s *subscriptions) start(sub *pb.Subscription, now time.Duration) (*subscri
 
 var errReplaced = stream.Errorf(stream.WrongState, "broker.subscribe", "another subscription of the consumer has taken over")
 
-// mayCall reports whether a consumer may call now, and counts the call if it may.
+// mayCall reports whether a consumer may call now, and counts the call if it may. It is a token bucket: each call moves
+// burstAt by callEvery, and burstAt may be at most callBurst calls ahead of now.
 func (t *consumerState) mayCall(now time.Duration) bool {
 	full := max(t.burstAt, now) + callEvery
 	if full > now+callBurst*callEvery {

@@ -15,11 +15,12 @@ const (
 	commitPoll  = 2 * time.Millisecond
 )
 
-// awaitTime waits until all records from before ms are committed, if ms is about now. Until then, the
-// offset of ms is only the high watermark, and a reader would get earlier records from there.
+// awaitTime waits until all records that arrive before ms are committed, if ms is about now. A search for ms returns at most
+// the high watermark. If earlier records were still uncommitted, or still to arrive, a reader that starts there would get
+// records from before ms.
 //
-// If the shard commits nothing, awaitTime gives up, so that reads stay available. The high watermark
-// is then the safe answer: a new leader can give any higher offset to a later record.
+// If the shard commits nothing, awaitTime gives up, so that reads stay available. The high watermark is then the safe result:
+// a new leader can give any higher offset to a later record.
 func (h *Host) awaitTime(ctx context.Context, s *hosted, ms int64) {
 	now := h.clock.ArrivalMs()
 	if ms > now+maxTimeAheadMs || ms < now-maxCommitMs {

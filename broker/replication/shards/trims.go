@@ -118,6 +118,10 @@ func (h *Host) bytesSince(ctx context.Context, queries []*pb.ProgressQuery) []*p
 }
 
 // shardBytesSince returns a lower bound of the size that a trim at a time would leave, also after an error.
+//
+// The log's own times select the records, unless the shard may have copied records from that time on. A trim selects those by
+// their times at the source, so the time must be turned into an offset. If that search fails, the upper bound from its
+// landmarks keeps the result a lower bound. A time before any possible copy needs no search, because all records count.
 func (h *Host) shardBytesSince(ctx context.Context, s *hosted, ms int64) (uint64, error) {
 	left, memo := h.whole(s), h.memoOf(s)
 	var findErr error

@@ -57,8 +57,11 @@ type marked struct {
 	sent  *pb.Mark
 }
 
-// WatchMarks sends the marks of a stream's shards that this node leads, and then the marks that
-// change, at most every watermarkPace. It returns when ctx ends or send fails.
+// WatchMarks sends the marks of a stream's shards that this node leads, and then the marks that change, at most every
+// watermarkPace. It returns when ctx ends or send fails.
+//
+// Each pass visits all those shards. Their watches and the metadata share one channel, which starts the next pass. A replica
+// that does not lead yet can't be watched, so the loop polls while there is one.
 func (h *Host) WatchMarks(ctx context.Context, streamID uint64, send func(*pb.MarksEvent) error) error {
 	moved, all := make(chan struct{}, 1), make(map[*hosted]*marked)
 	defer h.Notify(streamID, moved)()

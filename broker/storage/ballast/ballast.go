@@ -1,9 +1,9 @@
-// Package ballast holds disk space back, so that a node on a full disk starts, serves reads, and can
-// be cured (I30).
+// Package ballast reserves disk space, so that a node with a full disk still starts, serves reads, and lets an operator free
+// space (I30).
 //
-// The disk reserve only stops puts: other programs can still take the last free byte. The ballast is a
-// file without meaning that owns some blocks. Each write that a start or a cure needs runs in Spend:
-// raft's files, the node's small files, the journal's last resort, and the manifest.
+// The disk reserve, the free space below which a node rejects puts, does not stop other programs from taking the last free
+// byte. The ballast is a file with meaningless content that occupies some blocks. Each write that a start or a deletion needs
+// runs in Spend: raft's files, the node's small files, the journal's last resort, and the manifest.
 package ballast
 
 import (
@@ -29,7 +29,8 @@ const Name = "BALLAST"
 
 const (
 	maxSize = 32 << 20
-	// firstStep is small, because the program that has filled the disk takes what a write leaves.
+	// firstStep is the number of bytes that Spend frees first. It is small, because the program that has filled the disk takes
+	// whatever the write does not use.
 	firstStep   = 4 << 10
 	refillEvery = 10 * time.Second
 )
@@ -83,6 +84,8 @@ func (f File) size() int64 {
 func Keep(ctx context.Context, dataDir string, reserve int64, logger *slog.Logger) {
 	files := slices.Compact([]File{In(dataDir), For(dataDir, "raft"), For(dataDir, "journal")})
 	for _, f := range files {
+		// A sparse file reserves less than its size, yet fill would take it for complete. Empty it, so that fill writes it
+		// again.
 		if f.isSparse() {
 			f.shrink(maxSize)
 		}

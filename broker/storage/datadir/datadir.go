@@ -55,6 +55,8 @@ func Lock(path string) (*Dir, error) {
 // LockStopped locks a directory for a command that works on a stopped node. It writes nothing.
 func LockStopped(path string) (*Dir, error) { return lock(path, 0, "a running node", "stop it first") }
 
+// lock locks the file LOCK and the folders. create is os.O_CREATE, or 0 to accept a directory without that file. holder and
+// advice complete the error message if another process has the lock.
 func lock(path string, create int, holder, advice string) (*Dir, error) {
 	d := &Dir{path: path, places: map[string]fs.FileInfo{}}
 	name := filepath.Join(path, lockName)
@@ -89,7 +91,8 @@ func (d *Dir) lockFolders() error {
 	return nil
 }
 
-// lockFile locks a file or folder, unless d has locked it already, and notes its place.
+// lockFile locks a file or folder, and records in d.places which file the name leads to. It skips a file that d has locked
+// already, because a second flock through another descriptor would conflict with the first.
 func (d *Dir) lockFile(name string, flags int) error {
 	f, err := os.OpenFile(name, flags, 0o644)
 	if err != nil {
@@ -114,8 +117,8 @@ func (d *Dir) lockFile(name string, flags int) error {
 	return fmt.Errorf("can't lock %s: %w", name, err)
 }
 
-// Settle takes over the folders and files that a start has created or replaced. From then on, they
-// must stay in their places.
+// Settle locks the folders that the node's startup has created or replaced, and adds them, identity.json and raft.db to the
+// paths that Check watches. From then on, they must stay in place.
 func (d *Dir) Settle() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -8,14 +8,17 @@ import (
 )
 
 const (
-	// A disk is loaded if the node has appended minLoad bytes within loadWindow. The first burst of a load must reach it.
+	// A disk is loaded if the node has appended minLoad bytes within loadWindow. minLoad is small, so that the first burst of a
+	// heavy load already counts.
 	loadWindow = 10 * time.Second
 	minLoad    = 2 << 20
 	// delayMemory is how long a slow sync under load counts. It spans the pauses between a saturated disk's bursts of flushes.
 	delayMemory = 30 * time.Second
-	// toleranceFactor allows for a batch that waits for two syncs, each of which meets reads or a burst of flushes.
+	// The tolerance is toleranceFactor times the longest recent sync under load. A batch can wait for two syncs, the running
+	// one and its own, and reads or a burst of flushes can lengthen each of them.
 	toleranceFactor = 8
-	// MaxTolerance leaves a put time to succeed after an eviction, within the gateway's default timeout.
+	// MaxTolerance limits Tolerance. If a follower is removed from the in-sync replicas only after this time, a put that has
+	// waited for it can still succeed within the gateway's default timeout.
 	MaxTolerance = 4 * time.Second
 	// A disk is saturated if, within loadWindow, the journal has written saturatedLoad bytes and waited for saturatedBusy, with
 	// syncs of saturatedSync on average. Group commit keeps even a fast disk busy, but with short syncs.

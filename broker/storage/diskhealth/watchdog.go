@@ -56,6 +56,8 @@ func (w *Watchdog) Run(ctx context.Context) {
 }
 
 func (w *Watchdog) check(now time.Time) {
+	// A check that comes more than one interval late means that the process was paused. Such a gap adds at most two intervals
+	// to stalledTime.
 	var paused time.Duration
 	if gap := now.Sub(w.lastCheck); gap > 2*CheckEvery {
 		paused = gap
@@ -73,6 +75,8 @@ func (w *Watchdog) check(now time.Time) {
 		w.lastStall = now
 	}
 	w.wasStalled.Store(now.Sub(w.lastStall) < stallMemory)
+	// The call's age d includes pauses, so the watchdog must also have seen the stall itself. stalledTime starts only when the
+	// call is StallNoticed old, and the two intervals allow for the coarse timing of the checks.
 	if d > StallFatal && w.stalledTime > StallFatal-StallNoticed-2*CheckEvery {
 		w.Fail(stream.Errorf(stream.Internal, "broker.watchdog", "the disk has not responded for %s", d.Round(time.Second)))
 	}

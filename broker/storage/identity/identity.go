@@ -46,9 +46,9 @@ func (id Identity) checksum() string {
 	return fmt.Sprintf("%08x", crc32.Checksum([]byte(text), crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// Load reads identity.json. In an empty directory, it creates the file. The node id
-// in the file has priority over fallback, because a container's hostname can change. But it
-// must match explicit, if that is set.
+// Load reads identity.json. In an empty directory, it creates the file. explicit is the node id that the operator has set, or
+// "", and must match the file. fallback is the id for a new file otherwise. An existing file has priority over fallback,
+// because a container's hostname can change. lone means that the node has no peers, so a new file also gets a new cluster id.
 func Load(dir string, explicit, fallback stream.NodeID, lone bool) (Identity, error) {
 	id, err := read(dir, explicit)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -130,8 +130,8 @@ func (id *Identity) Save(dir string) error {
 	return datadir.WriteFile(filepath.Join(dir, "identity.json"), append(text, '\n'))
 }
 
-// RaiseFormat gives an older directory a format. A node calls it before it takes a batch of that format. It changes only
-// the file, because other goroutines read the identity.
+// RaiseFormat raises the format in identity.json, unless id already has at least that format. A node calls it before it stores
+// a batch of that format. It leaves id unchanged, because other goroutines read it.
 func (id *Identity) RaiseFormat(dir string, format int) error {
 	if id.FormatVersion >= format {
 		return nil

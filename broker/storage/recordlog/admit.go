@@ -96,6 +96,8 @@ func (j *journal) admitNowLocked(bytes int64) bool {
 	return true
 }
 
+// admitted returns the result of Admit for a waiter that was woken. admitLocked also wakes the waiters of a failed or closing
+// journal.
 func (j *journal) admitted() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -115,8 +117,9 @@ func (j *journal) hasRoomLocked() bool {
 	return len(j.files) <= 2 || j.liveBytesLocked() <= j.log.cfg.JournalBudget
 }
 
-// overloadedLocked returns a Throttled error if an append exceeds the hard
-// limits. These limits also apply to followers, which do not call Admit.
+// overloadedLocked returns a Throttled error if an append exceeds the hard limits. These also apply to followers, which do not
+// call Admit. Each is Config.inFlight above the corresponding limit of Admit, which leaves room for the appends that Admit has
+// let through.
 func (j *journal) overloadedLocked(bytes int64) error {
 	l := j.log
 	if (j.pendingBytes == 0 || j.pendingBytes+bytes <= 2*l.cfg.inFlight) && l.unspilled.Load() <= l.recentBound()+l.cfg.inFlight {
@@ -146,6 +149,7 @@ func (j *journal) admitWaiting() {
 	j.admitLocked()
 }
 
+// recentBound returns the size of all unflushed tails above which Admit makes callers wait.
 func (l *Log) recentBound() int64 { return max(l.cfg.TailCache, 1<<20) }
 
 // recentHasRoom reports whether the unspilled batches are within their memory

@@ -8,6 +8,9 @@ import (
 	"shardstream/internal/wait"
 )
 
+// A follower that is behind its leader appends the old batches in slices. They go through the journal like live batches, but
+// must not delay those, so each slice first waits for the I/O scheduler.
+
 const (
 	// A slice of catch-up waits for the flusher in steps of flushPause. So that it can't starve, it waits at most for
 	// maxFlushWait, or for saturatedFlushWait if puts alone keep the flusher behind.
@@ -16,7 +19,8 @@ const (
 	saturatedFlushWait = 200 * time.Millisecond
 )
 
-// CatchUpSlice returns about how many bytes to append with one call of AdmitCatchUp.
+// CatchUpSlice returns about how many bytes to append with one call of AdmitCatchUp. The scheduler counts bytes on the disk, so
+// a slice is larger while the journal compresses the batches (journal_blocks.go).
 func (l *Log) CatchUpSlice() int {
 	return l.io.Slice(iosched.CatchUp) * 100 / l.journal.catchUp.storedPercent()
 }
@@ -43,6 +47,7 @@ func (l *Log) AdmitCatchUp(ctx context.Context, bytes int) (appended func()) {
 		release()
 	}
 	return func() {
+		// An op without a type is a barrier, so its callback runs when the slice is durable.
 		if _, err := l.journal.push(op{done: func(error) { done() }}); err != nil {
 			done()
 		}

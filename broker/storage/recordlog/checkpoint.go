@@ -33,17 +33,20 @@ func (l *Log) runCheckpoints(stop <-chan struct{}) {
 	}
 }
 
+// checkpointIfDue runs a checkpoint for each reason that applies. After a failure, a later call tries again.
 func (l *Log) checkpointIfDue() {
 	l.checkpointMu.Lock()
 	defer l.checkpointMu.Unlock()
 	if l.journal.err() != nil {
 		return
 	}
+	// Damage has been accepted or has ended. The old manifest and journal files would make the next start report it again.
 	if l.gaveUp.Swap(false) {
 		if err := l.checkpoint(0); err != nil {
 			l.gaveUp.Store(true)
 		}
 	}
+	// Inherited epochs need only a new manifest, so the journal may keep its whole budget.
 	if l.inherited.Swap(false) {
 		if err := l.checkpoint(l.cfg.JournalBudget); err != nil {
 			l.inherited.Store(true)

@@ -17,18 +17,19 @@ import (
 // disk have time, or the disk is low on space. Its pauses limit it to a quarter of a core.
 
 const (
-	// compressTicks is the pause between two rounds, and how long an active segment must have been without new records.
+	// compressTicks is the pause between two rounds, in ticks, and how long an unsealed segment must have had no new records.
 	compressTicks = 10
 	// compressPause is the pause after a chunk, as a multiple of the time that the chunk took.
 	compressPause = 3
-	// A rewrite needs untried batches of at least leastUntried bytes, and of one byte in sealedShare or activeShare of
-	// the segment. An active segment needs more, because it may need further rewrites.
+	// A segment is rewritten only if it has leastUntried bytes of untried batches, and if those are at least 1/sealedShare of a
+	// sealed segment, or 1/activeShare of an unsealed one. The latter needs more, because it may grow and need further
+	// rewrites.
 	leastUntried = 2 * pageSize
 	sealedShare  = 8
 	activeShare  = 3
 	// probes is the number of blocks by which the compressor judges whether a segment can shrink.
 	probes = 4
-	// A rewrite must save one byte in leastGain.
+	// A rewrite is discarded unless it saves more than 1/leastGain of the segment's size.
 	leastGain = 16
 	// segmentsPerManifest limits the superseded files that wait for a checkpoint, in full segments.
 	segmentsPerManifest = 16
@@ -55,7 +56,8 @@ func (l *Log) rest(stop <-chan struct{}, d time.Duration) error {
 	}
 }
 
-// mayCatchUp reports whether the compressor may begin a segment now.
+// mayCatchUp reports whether the compressor may begin a segment now. It is unrelated to a follower's catch-up. A rewrite ends
+// with a checkpoint, so none may begin while an operator could still repair the journal.
 func (l *Log) mayCatchUp() bool {
 	isIdle := l.cfg.HasSpareCPU() && !l.io.IsSaturated() && !l.isFlushBehind()
 	return (isIdle || l.IsLowOnSpace()) && !l.needsItsJournal()
@@ -79,6 +81,7 @@ func (l *Log) compressDue(stop <-chan struct{}) (err error) {
 			break
 		}
 		l.measureDisks()
+		// The replaced files stay on the disk until a manifest lists their copies. Save one before they take too much space.
 		unsaved += w.old.bytes
 		if unsaved >= min(segmentsPerManifest*l.cfg.SegmentSize, l.roomToRewrite()/2) {
 			unsaved = 0
@@ -107,17 +110,19 @@ func (l *Log) findUntried() (due []*rewrite, piecesAreDue bool) {
 		for _, s := range r.segs {
 			pending += int64(s.untried)
 			if s.shared != 0 {
-				piecesGain += int64(s.untried) * 2 / 3 // as small records shrink
+				// Assume that blocks save two thirds, as they do for small records.
+				piecesGain += int64(s.untried) * 2 / 3
 			} else if l.isDue(s, nowMs) && s.bytes <= room && r.isSettledLocked() && len(due) < segmentsPerRound {
 				due = append(due, &rewrite{replica: r, old: s, gen: r.gen, class: iosched.Replay, compress: true})
 			}
 		}
 		if len(own(r.segs)) < len(r.segs) {
-			piecesGain -= 2 * pageSize // for a header and padding
+			piecesGain -= 2 * pageSize // moving the pieces may cost a segment's header and padding
 		}
 		r.mu.Unlock()
 	}
 	l.compression.pending.Store(pending)
+	// Emptying the shared files rewrites all their pieces, so the gain must be large, absolutely and relative to their size.
 	return due, piecesGain > max(l.cfg.sharedBudget/256, l.shared.bytes.Load()/sealedShare)
 }
 
@@ -126,7 +131,8 @@ func (l *Log) isDue(s segment, nowMs int64) bool {
 	if s.sealed {
 		return untried >= max(leastUntried, s.size()/sealedShare)
 	}
-	// A flush during the rewrite would waste it.
+	// A flush during the rewrite would waste it. The age is an absolute value, because lastMs can be ahead of this node's
+	// clock.
 	isQuiet := max(nowMs-s.lastMs, s.lastMs-nowMs) >= compressTicks*l.cfg.flushTick.Milliseconds()
 	return isQuiet && untried >= max(leastUntried, s.size()/activeShare)
 }

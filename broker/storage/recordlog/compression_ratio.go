@@ -12,6 +12,7 @@ import (
 // samples of those that it had before the process started. Samples can miss a few large records.
 
 const (
+	// A tally covers about 1/talliesPerSegment of a full segment. Sample reads sampleBytes at up to samplesPerRange places.
 	talliesPerSegment = 4
 	samplesPerRange   = 16
 	sampleBytes       = 64 << 10
@@ -37,7 +38,8 @@ func (t *compressionTally) add(b stream.Batch) {
 // compressionTallies is sorted by base.
 type compressionTallies []compressionTally
 
-// around returns the index of the first tally that begins after o, and that tally's base.
+// around returns the index of the first tally that begins after o, and that tally's base. If there is none, it returns len(ts)
+// and the largest offset.
 func (ts compressionTallies) around(o stream.Offset) (next int, base stream.Offset) {
 	next = sort.Search(len(ts), func(i int) bool { return ts[i].base > o })
 	if next < len(ts) {
@@ -46,7 +48,8 @@ func (ts compressionTallies) around(o stream.Offset) (next int, base stream.Offs
 	return next, ^stream.Offset(0)
 }
 
-// correctionAt returns the bytes that a measure adds to the batches' size, for each record in [o, until).
+// correctionAt returns the bytes to add to the batches' size, for each record in [o, until), to get the size in measure m. The
+// result is negative if the headers that asPut omits outweigh the savings of compression.
 func (ts compressionTallies) correctionAt(o stream.Offset, m measure) (bytes float64, until stream.Offset) {
 	next, until := ts.around(o)
 	if next == 0 || m == onDisk || m == asBatches {
@@ -72,6 +75,7 @@ func (r *Replica) tallyLocked(b stream.Batch) {
 	} else if !b.Compressed() {
 		return // with thousands of active shards, a tally costs each append a cache miss
 	}
+	// Begin a new tally. Keep the one that covers the log's start, and those after it that begin before b.
 	next, _ := r.tallies.around(r.start)
 	kept := r.tallies[max(0, next-1):]
 	for len(kept) > 0 && kept[len(kept)-1].base >= b.Base() {
@@ -89,6 +93,7 @@ func (r *Replica) Sample(from, to stream.Offset, mayRead func() bool) bool {
 	for o := from; o < to; o += stride + 1 {
 		r.mu.Lock()
 		next, limit := r.tallies.around(o)
+		// A tally that covers o, or ends less than half a stride before it, makes a sample unnecessary.
 		isKnown := next > 0 && o < r.tallies[next-1].end+stride/2
 		gen := r.gen
 		r.mu.Unlock()

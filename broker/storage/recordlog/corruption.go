@@ -24,7 +24,7 @@ type Corruption struct {
 	// means unknown.
 	AfterMs, BeforeMs int64
 
-	unread bool // a read has failed, and there is no verdict yet (I27)
+	unread bool // this is only a doubt: a read has failed, but the records may be intact (I27)
 }
 
 const fileMissing = "the file is missing"
@@ -84,9 +84,9 @@ func (r *Replica) corruptionAtLocked(o stream.Offset) *Corruption {
 	return nil
 }
 
-// foundCorruption records damage found after recovery and calls the OnCorruption
-// functions. It ignores known damage, holes and trimmed records. After a failed read, it
-// records only a doubt, and returns the last such range.
+// foundCorruption records damage found after recovery and calls the OnCorruption functions. It ignores known damage, holes and
+// trimmed records. A range whose read has failed becomes only a doubt, which runRechecks reads again. foundCorruption returns
+// the last such range, or nil.
 func (l *Log) foundCorruption(r *Replica, found []Corruption) (doubted *Corruption) {
 	var fresh []Corruption
 	r.mu.Lock()
@@ -170,7 +170,8 @@ func (l *Log) OnCorruption(f func(Corruption)) {
 	l.onCorruption = append(slices.Clip(l.onCorruption), f)
 }
 
-// KnownEnd returns End, or the start of the last records if the journal has lost them. Their epochs are unknown.
+// KnownEnd returns the end of the records whose epochs are known. That is End, unless the journal has lost the replica's last
+// records: then it is the start of that damage.
 func (r *Replica) KnownEnd() stream.Offset {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -200,6 +201,8 @@ func (r *Replica) SkipCorruption(o stream.Offset) stream.Offset {
 // AddLost adds a replica that the journal has lost as a whole, so that an operator can give it up. All
 // offsets that the replica may have used are damage (I4). As with other damage, only a checkpoint stores that.
 func (l *Log) AddLost(key stream.ReplicaKey) Corruption {
+	// The bound is the number of records that fit into the lost frames, or into a whole journal if recovery found no lost
+	// frame.
 	end := cmp.Or(l.recovery.lostRecords, stream.Offset(l.cfg.JournalBudget/stream.RecordHeaderSize))
 	d := Corruption{Key: key, Range: stream.OffsetRange{End: end}, File: l.journalDir(), Reason: "the whole replica is missing; the range is only an upper bound"}
 	r := &Replica{log: l, key: key, end: end, durable: end, spilled: end, corruption: []Corruption{d}}
@@ -208,9 +211,8 @@ func (l *Log) AddLost(key stream.ReplicaKey) Corruption {
 	return d
 }
 
-// AcceptLoss durably turns damaged ranges into holes, which reads skip. It ignores damage that a cut or
-// Restart has removed, because new records may have the same offsets. It returns NotFound or the
-// error kinds of Create.
+// AcceptLoss durably turns damaged ranges into holes, which reads skip. It ignores damage that a cut or Restart has removed,
+// because new records may have the same offsets. It returns NotFound or the error kinds of Create.
 func (l *Log) AcceptLoss(ds []Corruption) error {
 	for _, d := range ds {
 		r := l.Replica(d.Key)

@@ -61,8 +61,10 @@ type place struct {
 // before is the size of the batches that precede them in their segment.
 func (l *Log) encode(dst []byte, batches []stream.Batch, before uint32, compress bool) encoded {
 	e := encoded{bytes: dst, places: make([]place, 0, len(batches))}
+	// skip counts the groups that will stay plain without an attempt. They do not count as untried, so they cause no rewrite.
 	skip := 0
 	for len(batches) > 0 {
+		// n is 0 if the first batch is encrypted or too large for a block.
 		n := block.Fit(batches)
 		group := batches[:max(n, 1)]
 		batches = batches[len(group):]
@@ -101,7 +103,7 @@ func (e *encoded) addPlain(batches []stream.Batch) {
 	}
 }
 
-// addBlock reports false, and adds nothing, if the batches do not shrink.
+// addBlock appends the batches to e as one block. It reports false, and adds nothing, if they do not shrink enough.
 func (l *Log) addBlock(e *encoded, batches []stream.Batch, before uint32) (ok bool) {
 	l.compression.cores.Lock()
 	defer l.compression.cores.Unlock()

@@ -6,16 +6,18 @@ import (
 	"shardstream/stream"
 )
 
-// This file keeps the epochs of records that a replica does not have. They show whether a returning copy has
-// records that the shard has lost (I29).
+// A replica's table of epochs also covers records before the log's start. When another replica of the shard returns after an
+// outage, these entries show whether it has records that the shard has lost (I29).
 
 // expiredEpochs is how many epochs stay in the table after their records have expired.
 const expiredEpochs = 32
 
-// ForgetEpochs shortens the table of epochs. All records below the offset have expired, also in the archive.
+// ForgetEpochs removes the oldest epochs from the table, and keeps expiredEpochs of those whose records have all expired. The
+// caller promises that all records below the offset have expired, also in the archive.
 func (r *Replica) ForgetEpochs(expired stream.Offset) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	// An epoch ends where the next begins, so the condition means that the first expiredEpochs+1 epochs have expired.
 	for len(r.epochs) > expiredEpochs+1 && r.epochs[expiredEpochs+1].First <= min(expired, r.start) {
 		r.epochs = r.epochs[1:]
 	}
@@ -32,7 +34,10 @@ func (r *Replica) InheritEpochs(other []EpochStart) {
 	}
 }
 
-// WithEarlier returns the table of a log that begins at start, extended by the entries that another table has before it.
+// WithEarlier returns own, the table of a log that begins at start, preceded by the entries of other that begin before own's
+// first entry. If the tables meet within one epoch, the result has other's earlier first offset for it. WithEarlier returns own
+// unchanged if the tables do not fit together: if own begins after start, or if other's entries reach a newer epoch than own's
+// first.
 func WithEarlier(own []EpochStart, start stream.Offset, other []EpochStart) []EpochStart {
 	known := start
 	if len(own) > 0 {

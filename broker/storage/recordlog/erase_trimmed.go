@@ -9,8 +9,9 @@ import (
 // A trim deletes only whole segments. To erase the trimmed batches of the segment in which a replica starts, the mover
 // rewrites that segment without them (rewrite.go).
 
-// EraseTrimmed makes the next erasure include the batches that a replica has trimmed. It is for one small replica, whose start
-// is at a batch boundary. The request is not durable, and a lazy log ignores it.
+// EraseTrimmed schedules an erasure (purge.go) that also removes a replica's trimmed batches from the disk. The log remembers
+// only the replica of the last call. That replica must be small, because its first segment is copied, and its start must be a
+// batch boundary. The request is not durable, and a lazy log (Config.Lazy) ignores it.
 func (l *Log) EraseTrimmed(r *Replica) {
 	if !l.cfg.Lazy {
 		l.purges.trimmed.Store(r)

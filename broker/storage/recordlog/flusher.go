@@ -98,7 +98,8 @@ func (l *Log) makeRoom() error {
 		}
 		r.mu.Unlock()
 	}
-	excess := l.unspilled.Load() - l.cfg.TailCache*3/8 // leave some room, because this search is costly
+	// Aim at 3/8 of TailCache, well below the half at which the log is crowded, because this search of all replicas is costly.
+	excess := l.unspilled.Load() - l.cfg.TailCache*3/8
 	if smallBytes > l.cfg.TailCache/4 {
 		if err := l.share(small); err != nil {
 			return err
@@ -114,7 +115,8 @@ func (l *Log) makeRoom() error {
 	return inParallel(parallelSyncs, largest, l.spill)
 }
 
-// isFlushBehind reports whether the memory or the journal has kept filling since flushing began, at half of its budget.
+// isFlushBehind reports whether the unflushed tails or the journal have grown well beyond half of their limits, where makeRoom
+// and checkpoints begin. Its thresholds lie between that half and those of isFlushUrgent.
 func (l *Log) isFlushBehind() bool {
 	return l.unspilled.Load() > l.recentBound()*5/8 || l.journal.exceeds(l.cfg.JournalBudget*3/4)
 }
@@ -277,7 +279,7 @@ func (l *Log) deleteBelowLogged(r *Replica) {
 	}
 }
 
-// cachedRun refers to spilled batches that are still in memory.
+// cachedRun refers to the spilled batches of a replica that end at or before upto, and may still be in memory.
 type cachedRun struct {
 	r    *Replica
 	upto stream.Offset
@@ -299,7 +301,8 @@ func (l *Log) evict() {
 	for n < len(cached) && cached[n].evict() {
 		n++
 	}
-	// The oldest run can stay for ever. So look at the later runs too, whenever their number has doubled.
+	// The loop stops at the first run that stays in memory, which it can do indefinitely. Empty runs would pile up behind it,
+	// so remove those whenever the list has doubled in length.
 	kept := cached[n:]
 	l.fewestCached = min(l.fewestCached, len(kept))
 	if len(kept) > 2*l.fewestCached {
@@ -308,6 +311,7 @@ func (l *Log) evict() {
 	}
 	l.queueMu.Lock()
 	defer l.queueMu.Unlock()
+	// addCached may have appended runs meanwhile. Put the kept runs directly before those, and drop the front of the list.
 	if gone := len(cached) - len(kept); gone > n {
 		n = gone
 		copy(l.cached[n:], kept)
@@ -322,7 +326,8 @@ func (c cachedRun) isEmpty() bool {
 	return c.r.recentAt(min(c.upto, c.r.spilled)) == 0
 }
 
-// evict returns false if the run stays in memory.
+// evict drops the run's batches from memory, and reports whether the run is gone. It keeps them while all batches fit in
+// TailCache.
 func (c cachedRun) evict() bool {
 	r := c.r
 	r.mu.Lock()

@@ -127,6 +127,7 @@ func getHead(b []byte, magic uint32) (h head, ok, newer bool) {
 		var as [headSize]byte
 		h.crc = h.put(as[:], headMagic)
 	}
+	// The head, both directories, the payload and the tail must fit into the frame without overlapping.
 	dir := uint64(h.dirLen)
 	ok = h.length%pageSize == 0 && h.length > 0 && h.length <= maxFrame && h.entries <= maxFrame/entrySize &&
 		2*headSize+2*dir+uint64(h.payloadLen) <= uint64(h.length) &&
@@ -233,6 +234,7 @@ func (f *frameBuf) finish(h head) ([]byte, uint32) {
 	dir := len(f.dir)
 	at := headSize + dir
 	end := at + f.payload + dir + headSize
+	// A large payload stays where add has put it, after a gap of zeros, unless the directory needs that space.
 	if at <= frameRoom && f.payload >= moveBelow {
 		at = frameRoom
 		end = at + f.payload + dir + headSize

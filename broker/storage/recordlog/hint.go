@@ -13,8 +13,9 @@ import (
 // maxHints limits the number of high watermarks in one frame.
 const maxHints = 128
 
-// lateHints is how long after an empty frame the idle journal looks for hints once more. A follower learns
-// the high watermark of the last put after that frame, and needs it as proof after a crash (I29).
+// lateHints is how long an idle journal waits after its empty frame before it looks for hints once more. A follower learns the
+// high watermark of the last put only after that frame. After a crash, the stored value proves which records were committed
+// (I29).
 const lateHints = 100 * time.Millisecond
 
 // SetHW raises the high watermark to o. Only a cut or Restart lowers the high watermark.

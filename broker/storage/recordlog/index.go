@@ -44,6 +44,7 @@ func (x *segIndex) add(e indexEntry) {
 	if i > 0 && e.pos < x.idx[i-1].pos+indexEvery {
 		return
 	}
+	// Readers use the slice without the lock. Without spare capacity, Insert copies it instead of moving its entries.
 	if i < len(x.idx) {
 		x.idx = slices.Clip(x.idx)
 	}
@@ -67,6 +68,7 @@ func (f *segFile) entries(s segment) index {
 		}
 		f.mu.Lock()
 		defer f.mu.Unlock()
+		// Spills and readers may have added entries already. Those take precedence, so use only the stored entries before them.
 		below := s.bytes
 		if len(f.idx) > 0 {
 			below = min(below, f.idx[0].pos)
@@ -196,6 +198,7 @@ func readHint(file vfs.File) (x index) {
 	return x
 }
 
+// encode returns the index as a sealed segment stores it. segment.go has the layout.
 func (x index) encode() []byte {
 	le := binary.LittleEndian
 	b := make([]byte, indexHeaderSize, indexHeaderSize+len(x)*indexEntrySize+4)
@@ -233,6 +236,8 @@ func decodeIndex(b []byte, bytes int64) (index, bool) {
 	return x, true
 }
 
+// readIndex reads the index that follows a sealed segment's items. It reports false if there is no valid one. The limit of 16
+// MiB is far above any real index, and keeps a file of the wrong size from causing a huge allocation.
 func readIndex(file vfs.File, s segment) (index, bool) {
 	at := roundUp(s.bytes)
 	size, err := file.Size()

@@ -18,7 +18,8 @@ const (
 	// measuredWrite bytes show that rate.
 	slowRate      = 100e6
 	measuredWrite = 32 << 10
-	// maxSavedPercent limits the excess of a slice whose batches compress worse than those before it.
+	// maxSavedPercent limits the estimated savings. CatchUpSlice enlarges a slice by that estimate, so a slice that does not
+	// compress after all writes at most four times the admitted bytes.
 	maxSavedPercent = 75
 	// meteredBytes is how many bytes each estimate of the rate and of the savings covers.
 	meteredBytes = 256 << 10
@@ -39,6 +40,7 @@ type catchUpMeter struct {
 // storedPercent returns how much the journal writes for 100 bytes of a catch-up.
 func (m *catchUpMeter) storedPercent() int { return 100 - int(m.savedPercent.Load()) }
 
+// noteSaved adds the bytes that blocks have saved in one frame, and updates savedPercent when the sample is complete.
 func (m *catchUpMeter) noteSaved(bytes int) {
 	m.saved += int64(bytes)
 	if m.admitted.Load() >= meteredBytes {
@@ -47,7 +49,8 @@ func (m *catchUpMeter) noteSaved(bytes int) {
 	}
 }
 
-// noteWrite takes the duration of a write without the volume's latency.
+// noteWrite adds a journal write to the sample, and updates isSlow when the sample is complete. transfer is the write's
+// duration without the volume's latency.
 func (m *catchUpMeter) noteWrite(bytes int, transfer time.Duration) {
 	if bytes < measuredWrite {
 		return
@@ -60,7 +63,8 @@ func (m *catchUpMeter) noteWrite(bytes int, transfer time.Duration) {
 	}
 }
 
-// compress compresses the writer's next frame if that is worth it.
+// compress compresses the writer's next frame if a catch-up is running, the volume is slow, and the node has spare CPU time.
+// Other frames stay plain, because compression would delay every put.
 func (j *journal) compress(f *frameBuf) {
 	switch m := &j.catchUp; {
 	case f.payload == 0:

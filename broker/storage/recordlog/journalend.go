@@ -19,8 +19,9 @@ const endName = "END"
 
 type journalEnd struct {
 	frame uint64 // a durable frame that is not empty
-	// After a stop, last and crc are the number and the checksum of the very last frame. The journal then
-	// continues after lost frames as if it had them, so that they count again if the file is put back.
+	// After a clean stop, last and crc are the number and the checksum of the very last frame, even an empty one. Otherwise
+	// they are frame and 0. If the journal's end is lost, recovery uses them to chain the next frame to the lost ones, so that
+	// those count again if an operator puts the file back.
 	last uint64
 	crc  uint32
 	file uint64 // the newest journal file
@@ -87,6 +88,7 @@ func readEnd(fsys vfs.FS, dir string, uuid [16]byte) journalEnd {
 	d := decoder{b: b}
 	of := [16]byte(d.take(16))
 	end := journalEnd{d.u64(), d.u64(), d.u32(), d.u64(), int64(d.u64())}
+	// The checksum covers the bytes that d has consumed so far.
 	if sum := crc32.Checksum(b[:len(b)-len(d.b)], castagnoli); d.u32() != sum || d.bad || of != uuid {
 		return journalEnd{}
 	}

@@ -76,8 +76,13 @@ func isStandbyName(name string) bool {
 	return strings.HasPrefix(name, "spare-") && strings.HasSuffix(name, ".log")
 }
 
-// roll switches to the next journal file, and uses a standby file if possible. If
-// mayWait is set, roll waits for space on a full disk.
+// roll switches to the next journal file, which must have at least need bytes. It takes the first of these that it can get:
+//   - a standby file, as long as another one remains for a full disk;
+//   - a new file;
+//   - the last standby file;
+//   - a small new file, with space from the ballast.
+//
+// If there is none, roll waits for space and tries again. Without mayWait, it fails as soon as it can't create the new file.
 func (j *journal) roll(need int64, mayWait bool) error {
 	size := min(j.log.cfg.JournalFileSize, firstFileSize)
 	if j.log.cfg.Lazy && j.seq == 0 {
@@ -239,6 +244,7 @@ type newFile struct {
 // time.
 func zeroIfNew(file vfs.File, size int64) vfs.File {
 	page := alignedBuffer(pageSize)
+	// Sample one page at three quarters of the file. A file that was filled before has frames there.
 	_, err := file.ReadAt(page, size*3/4/pageSize*pageSize)
 	if err != nil || slices.ContainsFunc(page, func(b byte) bool { return b != 0 }) {
 		return file
@@ -327,6 +333,7 @@ func (j *journal) retire(first uint64) error {
 	j.files = append([]journalFile(nil), j.files[n:]...)
 	j.mu.Unlock()
 	dir, keep := j.log.journalDir(), standbysWanted+1
+	// The next checkpoint begins at half of the budget. Keep enough files to get there.
 	if cfg := j.log.cfg; j.log.spaceLeft() > cfg.JournalBudget {
 		keep += int(max(0, cfg.JournalBudget/2-j.liveBytes())/cfg.JournalFileSize) + 1
 	}
@@ -341,6 +348,7 @@ func (j *journal) retire(first uint64) error {
 			continue
 		}
 		j.mu.Lock()
+		// Only a file of the usual size is reused, and none that may still have purged records.
 		enough := f.size != j.log.cfg.JournalFileSize || len(j.standbys) >= keep || f.seq <= j.log.purges.lastFile
 		j.mu.Unlock()
 		if enough {

@@ -1,23 +1,53 @@
-// Package recordlog stores the record batches of all replicas on one node. One
-// journal makes all waiting batches durable with a single fdatasync. Each
-// replica has segment files that serve reads; small unflushed tails wait in shared files
-// until they are worth a write of their own. Checkpoints free old journal
-// files, and recovery replays the rest after a crash.
+// Package recordlog stores the record batches of all replicas on one node. One journal (a write-ahead log) makes all waiting
+// batches durable with a single fdatasync. Each replica has segment files that serve reads; small unflushed tails wait in
+// shared files until they are worth a write of their own. Checkpoints free old journal files, and recovery replays the rest
+// after a crash.
 //
-// The package knows nothing about networks, leaders or metadata. It deletes
-// records only on request, and moves unknown files to trash/.
+// The package knows nothing about networks, leaders or metadata. It deletes records only on request, and moves unknown files to
+// trash/.
 //
-// Once Append's callback reports success, Read returns the batch unchanged until
-// a trim, cut or drop removes it, even after a crash. If the disk has damaged
-// the batch, Read returns an error (I2, I13, I14, I15).
+// Once Append's callback reports success, Read returns the batch unchanged until a trim, cut or drop removes it, even after a
+// crash. If the disk has corrupted the batch, Read returns an error (I2, I13, I14, I15).
 //
-// These terms recur:
-//   - A frame is one group commit of the journal (frame.go).
-//   - A replica's unflushed tail is its batches that only the journal and the memory have. A spill
-//     writes them to a segment (spill.go), or as a piece to a shared file (shared.go).
-//   - A block is consecutive batches that are compressed together (encode.go).
+// # Terms
+//
+//   - A frame is one group commit of the journal (frame.go). Its directory has an entry for each operation (directory.go).
+//   - A barrier is an operation that writes nothing, and completes when all earlier operations are durable.
+//   - A standby file is an allocated file that waits to become the journal's next file (journalfile.go).
+//   - A replica's unflushed tail is its batches that only the journal and the memory have. A spill writes them to a segment
+//     (spill.go), or as a piece to a shared file (shared.go). A replica lists its pieces as segments, after its own files.
+//   - A sealed segment takes no more batches, and ends with its index (segment.go).
+//   - A block is consecutive batches that are compressed together (encode.go). Other batches are plain. An item is a block or a
+//     plain batch. Plain batches are untried if the log has not yet tried to compress them.
 //   - The manifest lists the replicas and their segments as of the last checkpoint (manifest.go).
-//   - A cut removes a replica's newest batches, a trim its oldest ones, and a drop the whole replica.
+//   - A cut (a truncation) removes a replica's newest batches, a trim its oldest ones, and a drop the whole replica. Each cut
+//     increments the replica's generation, gen, so that work that ran without the lock can tell that its result is stale.
+//   - An epoch numbers a term of a shard's leader. A replica adopts an epoch by storing it durably. The high watermark is the
+//     offset below which the records are committed.
+//   - Damage, or corruption, is a range of records that the disk has lost (corruption.go). A doubt is a range whose read has
+//     failed, but may succeed later (unreadable.go). A hole is damage whose loss an operator has accepted; reads skip it.
+//   - A catch-up is the copying of old batches to a follower that is behind its leader (catch_up.go).
+//   - The disk reserve is the free space below which appends fail (space.go). A tick is Config.flushTick, one second by
+//     default.
+//
+// Besides the journal's writer, these goroutines work in the background: the flusher spills (flusher.go), the mover empties the
+// shared files (move.go), the compressor rewrites plain segments (compress.go), and the scrub verifies all segments (scrub.go).
+//
+// # Invariants
+//
+// Comments cite these invariants of the system by number:
+//   - I2: the in-sync replicas have the committed records on their disks.
+//   - I4: within a shard, an epoch and an offset permanently identify one record.
+//   - I6: the epoch that a replica has adopted never decreases.
+//   - I7: a replica never cuts its log below its own high watermark.
+//   - I13: corruption is never mistaken for the end of a log.
+//   - I14: a batch's checksum is verified before the batch is served.
+//   - I15: a failed write or sync stops the process, unless only disk space or file descriptors ran out.
+//   - I16: data is never deleted merely because the metadata does not mention it.
+//   - I20: offsets and arrival times never decrease within a shard.
+//   - I27: data that is unreadable at the moment is never destroyed, and a replica counts as intact again once it reads back.
+//   - I29: a leader that provably lacks committed records fetches them or is replaced.
+//   - I30: a node with a full disk still starts, serves reads, and can delete data.
 //
 // DESIGN.md describes the design and the rules of recovery.
 package recordlog
@@ -226,7 +256,9 @@ type Log struct {
 	dirtyDirs       map[string]bool // directories that the next checkpoint must sync
 }
 
-// semaphore is a mutex whose holder may wait for the journal. Simulated time passes while others wait for it.
+// semaphore is a lock for as many holders as its capacity, usually one. Its holder may wait for the journal. It is a channel
+// because the simulated time of testing/synctest passes while goroutines wait for a channel, but not while they wait for a
+// sync.Mutex.
 type semaphore chan struct{}
 
 func (s semaphore) Lock()   { s <- struct{}{} }

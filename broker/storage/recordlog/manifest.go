@@ -194,6 +194,7 @@ func (s *segment) assumePlain() { s.batchBytes, s.untried = uint32(s.size()), ui
 func (m *manifest) encode() []byte {
 	size := pageSize // an estimate, which saves most copies
 	for i := range m.replicas {
+		// Allow for a few epochs, and for varints of three bytes.
 		size += minReplica + 32 + 3*minSegment*len(m.replicas[i].segs)
 	}
 	e := encoder{make([]byte, manifestHeader, size)}
@@ -220,11 +221,15 @@ func manifestSum(b []byte) uint32 {
 	return crc32.Update(crc32.Checksum(b[:16], castagnoli), castagnoli, b[manifestHeader:])
 }
 
+// A decoder consumes b. After the first error, it sets bad and returns meaningless values, so a caller checks only once, at the
+// end.
 type decoder struct {
 	b   []byte
 	bad bool
 }
 
+// take consumes n bytes. After an error, it returns up to 16 zeros, which is enough for the largest field of a fixed size, the
+// uuid.
 func (d *decoder) take(n int) []byte {
 	if d.bad || n < 0 || n > len(d.b) {
 		d.bad = true
@@ -282,6 +287,7 @@ func (d *decoder) replica(version uint32) (m replicaMeta) {
 	m.start, m.flushed, m.end = d.offset(), d.offset(), d.offset()
 	m.startMs, m.lastMs = int64(d.u64()), int64(d.u64())
 	m.hw, m.lastTruncation = d.offset(), d.u64()
+	// The arguments of count are the least bytes that putReplica writes for one element.
 	m.epochs = make([]EpochStart, d.count(12))
 	m.holes = make([]stream.OffsetRange, d.count(16))
 	m.corruption = make([]Corruption, d.count(48))

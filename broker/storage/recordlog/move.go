@@ -53,8 +53,10 @@ func (l *Log) moveIfDue(stop <-chan struct{}) (err error) {
 	return err
 }
 
-// moveDue returns the number below which the shared files should be emptied now, or 0. It is time when
-// they have reached their budget or SegmentAge, when less than half of their bytes are needed, or when the compressor asks.
+// moveDue returns the number below which the shared files should be emptied now, or 0. They are due in any of these cases:
+//   - A file has reached SegmentAge, or the compressor has asked.
+//   - Their size, or leastPiece for each piece, has reached Config.sharedBudget.
+//   - At least half of their bytes are unused, and those are at least 1/64 of the budget, so that a small gain starts no round.
 func (l *Log) moveDue() (below uint32) {
 	sh := &l.shared
 	if sh.bytes.Load() == 0 || l.journal.err() != nil {
@@ -85,15 +87,18 @@ func (l *Log) sharedNumbers() []uint32 {
 	return slices.Sorted(maps.Keys(l.shared.files))
 }
 
-// movable returns the number below which the disk has room to empty the shared files, or 0.
+// movable returns the number below which the disk has room to empty the shared files, or 0. numbers lists the files in
+// ascending order, and needed has the space that moving each takes.
 func (l *Log) movable(numbers []uint32, needed map[uint32]int64) (below uint32) {
 	sh, room := &l.shared, l.roomToMove()
 	for _, n := range numbers {
 		room -= needed[n]
 		if room < 0 {
 			sh.changed.Store(true) // the rest must wait for space
+			// A closed file without pieces needs no room. Return at least the first number, so that moveAll runs even if it can
+			// move nothing: its checkpoint deletes this file.
 			if needed[n] == 0 && n < sh.current.Load() {
-				below = max(below, numbers[0]) // the round's checkpoint deletes this file
+				below = max(below, numbers[0])
 			}
 			continue
 		}
@@ -203,6 +208,8 @@ func (l *Log) moveRun(r *Replica, from pieceRun) error {
 	memory := takeBuffer(int(from.size))
 	defer memory.release()
 	free := memory.bytes
+	// Pieces whose batches are clearly larger than their stored size have blocks, and must be compressed again to fit on the
+	// disk.
 	run := spillRun{gen: from.gen, moved: &batchEnd{offset: from.pieces[0].base}, wasCompressed: from.batchBytes > from.size+from.size/leastGain}
 	for _, s := range from.pieces {
 		if s.base != run.moved.offset {
@@ -224,7 +231,8 @@ func (l *Log) moveRun(r *Replica, from pieceRun) error {
 	return l.writeRun(r, run)
 }
 
-// readPiece adds a piece's batches to a run, until some are lost. Then Corruption.Pos is the position after them.
+// readPiece reads a piece into memory, and adds its batches to a run. It stops at the first lost range and returns it, with the
+// file position after that range in Corruption.Pos.
 func (l *Log) readPiece(key stream.ReplicaKey, s segment, memory []byte, run *spillRun) (*Corruption, error) {
 	f, err := l.cache.get(key, s)
 	if err != nil {

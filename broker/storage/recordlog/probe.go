@@ -13,7 +13,8 @@ import (
 
 const (
 	probeName = "probe.tmp"
-	// probeBytesPerCheck limits the average size of failed probes on a file system where they must write zeros.
+	// Without fallocate, a probe must write zeros. After such a probe has failed, probeDisks skips one check of the free space
+	// for each probeBytesPerCheck bytes that the probe wrote, which limits the wasted writes.
 	probeBytesPerCheck = 8 << 20
 )
 

@@ -32,6 +32,8 @@ const (
 	purgeGap = 45
 )
 
+// purges is the state of the erasure, in which the mover replaces all files that may have copies of purged batches. An erasure
+// is due while asked differs from done.
 type purges struct {
 	mu    semaphore    // held while a Purge runs, and while the mover removes the file
 	asked atomic.Int64 // number of calls of Purge and EraseTrimmed; the file of a previous process counts as one
@@ -112,6 +114,7 @@ func (l *Log) eraseIfDue(stop <-chan struct{}) error {
 	if p.asked.Load() != asked { // another purge has come meanwhile
 		return nil
 	}
+	// Without a Purge, only EraseTrimmed has asked, and no file purgeName exists.
 	if !p.hasDropped {
 		l.logger.Info("erased the errors of deleted mappings")
 		return nil
@@ -179,8 +182,9 @@ func (l *Log) replaceJournal() error {
 			return l.mustNotFail(err)
 		}
 	}
-	// These entries drop a key that no replica has. The first ends the active file, because its callback
-	// runs on the writer. The second begins the next file.
+	// These entries drop the zero key, which no replica has, so they only make the writer write two frames. The first one's
+	// callback runs on the writer, and may therefore shrink j.size to what is written. The second frame then does not fit, and
+	// the writer rolls to a new file.
 	last := op{typ: entryDrop, done: func(error) { j.size, l.purges.lastFile = j.pos, j.seq }}
 	if err := errors.Join(j.do(last), j.do(op{typ: entryDrop})); err != nil {
 		return err

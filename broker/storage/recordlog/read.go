@@ -64,10 +64,11 @@ func (r *Replica) holeAfter(o stream.Offset) stream.OffsetRange {
 	return stream.OffsetRange{Start: ^stream.Offset(0), End: ^stream.Offset(0)}
 }
 
-// readWhole is Read for a range in which no hole begins.
+// readWhole is Read for a range in which no hole begins. After a piece, which is short, it continues with the following
+// segments, until it meets a gap or a cut, or has no room for the next batch.
 func (r *Replica) readWhole(options readOptions, from, limit stream.Offset, maxBytes int) ([]stream.Batch, error) {
 	all, piece, gen, err := r.readOne(options, from, limit, maxBytes)
-	// A piece is short, so continue with what follows it. The next Read reports any error.
+	// The loop ignores errors, because it has batches to return. The next Read reports them.
 	for next := all; piece && len(next) > 0; all = append(all, next...) {
 		for _, b := range next {
 			from, maxBytes = b.End(), maxBytes-len(b)
@@ -97,7 +98,7 @@ func (r *Replica) readOne(options readOptions, from, limit stream.Offset, maxByt
 		from, limit = max(from, r.start), min(limit, r.end)
 		from = r.skipHolesLocked(from)
 		if d := r.corruptionAtLocked(from); d != nil && from < limit {
-			err := d.err() // d points into r.damage
+			err := d.err() // d points into r.corruption, so it needs the lock
 			r.mu.Unlock()
 			return nil, false, gen, err
 		}
@@ -210,13 +211,16 @@ func (l *Log) readSegment(options readOptions, key stream.ReplicaKey, s segment,
 	owner := uint64(key.Shard.Stream)
 	sc := newScanner(l.io.FileOf(options.ctx, owner, f.file, options.class), key, s)
 	expansion := s.expansion()
+	// maxBytes counts decompressed batches, whereas the disk's reads count stored bytes.
 	stored := func(batchBytes int) int { return int(float64(batchBytes) / expansion) }
 	if options.class == iosched.Replay { // many readers share a busy disk, and each must get something before its timeout
 		maxBytes = min(maxBytes, int(expansion*float64(max(2*l.io.Window(), l.io.SliceOf(owner, iosched.Replay)))))
 	}
 	maxBytes = min(maxBytes, math.MaxInt32)
-	// A chunk has at most 1 MiB, because pools round up to a power of two.
+	// A read of the disk has indexEvery more bytes than the caller wants, because the scan can start that far before from. It
+	// has at most 1 MiB in all, because the pools behind alloc round up to a power of two.
 	sc.chunk, sc.alloc = min(max(stored(maxBytes), 32<<10), 1<<20-indexEvery)+indexEvery, options.alloc
+	// The first and the last block can also have batches that the caller does not get.
 	sc.spaceChunk = min(maxBytes+2*block.MaxBatchBytes, int(s.batchBytes)+pageSize, 1<<20)
 	sc.reuse = true // until the first batch to return
 	f.seekOffset(sc, s, from)
@@ -260,7 +264,8 @@ func (l *Log) readSegment(options readOptions, key stream.ReplicaKey, s segment,
 	}
 }
 
-// onlyShortage returns the error of an open, unless openCorruption makes damage of it.
+// onlyShortage returns an Unavailable error if a segment's file did not open for lack of file descriptors or space. It returns
+// nil for any other error, which openCorruption reports as damage or as a doubt.
 func onlyShortage(err error) error {
 	if !vfs.IsNoSpace(err) {
 		return nil
@@ -268,6 +273,7 @@ func onlyShortage(err error) error {
 	return stream.Errorf(stream.Unavailable, "recordlog.Read", "%w", err)
 }
 
+// ignoreMissing returns nil for the error of a missing file, and wraps any other as Internal. err must not be nil.
 func ignoreMissing(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -369,6 +375,7 @@ func (r *Replica) searchTime(ms int64) (stream.Offset, int64, error) {
 	}
 }
 
+// known reports whether a single one of the corrupt ranges or holes covers all of lost.
 func known(lost stream.OffsetRange, corruption []Corruption, holes []stream.OffsetRange) bool {
 	for _, d := range corruption {
 		holes = append(holes, d.Range)

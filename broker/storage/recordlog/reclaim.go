@@ -20,18 +20,22 @@ func (l *Log) reclaim(stop <-chan struct{}) error {
 		return nil
 	}
 	needed, total, _ := l.countPieces()
+	// If the unused bytes have changed since the last attempt, first try the cheap way: on a full disk, a checkpoint punches
+	// holes into the closed shared files (see commit).
 	if unused := l.shared.bytes.Load() - total; unused != l.shared.reclaimed {
 		l.closeShared()
 		if err := l.saveManifest(); err != nil {
 			return err
 		}
-		if l.DiskFull() { // otherwise the checkpoint may have punched nothing, and the ballast can fill the disk again
+		// A checkpoint punches only while the disk is full. If it is not, the attempt does not count, because the disk can
+		// become full again when the ballast is refilled.
+		if l.DiskFull() {
 			l.shared.reclaimed = unused
 		}
 		return nil // the next check of the free space shows whether that was enough
 	}
-	// Pieces are often smaller than a page, and some file systems have no holes. Move the oldest files
-	// as far as that gains the most.
+	// Punching was not enough: pieces are often smaller than a page, and some file systems have no holes. So empty the oldest
+	// files. Of the prefixes that the disk has room to copy, choose the one that frees the most bytes beyond its copies.
 	var gain, best int64
 	var below uint32
 	room := l.roomToMove()

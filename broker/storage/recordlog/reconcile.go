@@ -19,6 +19,7 @@ import (
 func (s *state) reconcile(r *rebuilt) (live []pendingBatch) {
 	m := &r.meta
 	m.flushed = max(m.flushed, m.start)
+	// A journal of an older release can have a batch twice, and after newer batches. Sort by offset, with intact copies first.
 	slices.SortStableFunc(r.pending, func(a, b pendingBatch) int {
 		switch {
 		case a.entry.base != b.entry.base:
@@ -30,6 +31,7 @@ func (s *state) reconcile(r *rebuilt) (live []pendingBatch) {
 		}
 		return 1
 	})
+	// end is the offset up to which the records are accounted for, and after is the arrival time of the last intact batch.
 	end := m.flushed
 	missing := func(to stream.Offset, d Corruption) {
 		s.addCorruption(m, end, to, d)
@@ -67,13 +69,16 @@ func (s *state) reconcile(r *rebuilt) (live []pendingBatch) {
 		missing(m.end, Corruption{File: "journal", AfterMs: after, Reason: "the records are missing from the journal"})
 	}
 	if r.suspect {
+		// No later batch has shown that the lost frames had nothing of this replica. Mark as many offsets as those frames could
+		// have held, and move that range behind the batches that were found, so that no offset is used twice (I4).
 		d := r.suspectAt
 		d.Range = stream.OffsetRange{Start: max(end, d.Range.Start), End: max(end, d.Range.Start) + d.Range.End - d.Range.Start}
 		d.AfterMs = after
 		missing(d.Range.End, d)
 		if r.suspectTruncation {
 			d.AfterMs, d.Reason = 0, "an unreadable journal frame may have replaced these records"
-			// Damage in segments can end, so it must not stand in for this damage.
+			// addCorruption skips ranges that are already damaged. Hide the damage in segments from it, because such damage
+			// ends if the segment reads back, whereas these records would stay doubtful.
 			inSegments := slices.DeleteFunc(slices.Clone(m.corruption), func(d Corruption) bool { return !d.inSegment() })
 			m.corruption = slices.DeleteFunc(m.corruption, Corruption.inSegment)
 			s.addCorruption(m, r.suspectHW, r.suspectEnd, d)
@@ -188,9 +193,8 @@ func (s *state) stat(key stream.ReplicaKey, seg *segment) (string, vfs.Entry, er
 	return name, info, err
 }
 
-// readableUntil returns the end offset and the end position of the last readable
-// batch before cutAt. If cutAt is inside the segment, it updates seg to end at
-// that position.
+// readableUntil returns the end offset and the end position of the last readable batch before truncateAt. If truncateAt is
+// inside the segment, it updates seg to end at that position.
 func (s *state) readableUntil(name string, key stream.ReplicaKey, seg *segment, truncateAt stream.Offset) (_ stream.Offset, _ int64, err error) {
 	f, err := s.fs.Open(name, vfs.ReadOnly)
 	if err != nil {
@@ -208,6 +212,7 @@ func (s *state) readableUntil(name string, key stream.ReplicaKey, seg *segment, 
 		last, end = sc.endHere(), step.batch.End()
 	}
 	if truncateAt < seg.end {
+		// If a read error has hidden the batches before the cut, truncating here would destroy them. load decides (I27).
 		if end < truncateAt {
 			s.failed = cmp.Or(s.failed, sc.bad)
 		}

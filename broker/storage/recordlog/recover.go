@@ -35,6 +35,9 @@ type RecoveryReport struct {
 // Recovery returns what Open found. For damage found since then, see Corruption.
 func (l *Log) Recovery() RecoveryReport { return l.recovery }
 
+// recover rebuilds the log's state, or begins a new log. It first reads the manifest and the journal (load), and may still
+// refuse to start. Only then does it prepare the journal for writing, remove stale files, and load the journal's batches into
+// memory.
 func (l *Log) recover() error {
 	if err := l.mkdirDurably(l.cfg.Dir); err != nil {
 		return err
@@ -125,8 +128,7 @@ func (l *Log) logRecovery() {
 	}
 }
 
-// takeReplica adds a recovered replica to the log and loads its batches from the
-// journal.
+// takeReplica adds a recovered replica to the log, and loads live, its batches that only the journal has.
 func (l *Log) takeReplica(s *state, from *rebuilt, live []pendingBatch) error {
 	m := &from.meta
 	r := &Replica{
@@ -139,6 +141,7 @@ func (l *Log) takeReplica(s *state, from *rebuilt, live []pendingBatch) error {
 		first = live[0].entry.base
 		r.spilled = first
 	}
+	// addLocked adds the epochs of the live batches again.
 	for _, e := range m.epochs {
 		if e.First < first {
 			r.epochs = append(r.epochs, e)
@@ -147,8 +150,8 @@ func (l *Log) takeReplica(s *state, from *rebuilt, live []pendingBatch) error {
 	if last := r.lastOwnLocked(); last != nil {
 		r.synced = *last
 		if !r.synced.sealed {
-			// Make truncateFiles truncate the segment to its synced end before the next
-			// write. The journal has the batches after that end.
+			// The file may have unsynced bytes after its end in the manifest, whose batches the journal has. Pretend that a cut
+			// of generation 1 is durable, so that truncateFiles removes those bytes before the next write.
 			r.gen, r.durableGen, r.overlong = 1, 1, 1
 		}
 	}
@@ -168,6 +171,7 @@ func (l *Log) takeReplica(s *state, from *rebuilt, live []pendingBatch) error {
 		if err != nil {
 			return fmt.Errorf("can't read %s again: %w", file.name, cmp.Or(failed, err))
 		}
+		// addLocked moves the end to that of b, but later batches or damage may follow.
 		end := r.end
 		r.addLocked(b, file.seq)
 		r.end = max(end, r.end)

@@ -156,7 +156,8 @@ func (s *state) applyFrame(f *scannedFrame) {
 				s.dropped[e.key] = true
 				continue
 			}
-			// This entry creates the replica, or a lost frame created it.
+			// This entry creates the replica, or a lost frame has created it. In the latter case, the replica starts with the
+			// suspicion that applyLost has collected in s.unnamed.
 			r = &rebuilt{}
 			if e.typ != entryCreate {
 				*r = s.unnamed
@@ -195,7 +196,8 @@ func (s *state) applyFrame(f *scannedFrame) {
 	}
 }
 
-// judgeLoss concludes from a batch after a lost frame what that frame has held of a suspect replica.
+// judgeLoss updates the suspicion about a replica from e, one of its batches that follows a lost frame. frame is the number of
+// e's frame.
 func (r *rebuilt) judgeLoss(e *entry, frame uint64) {
 	restarted := r.suspectEpoch == 0 && r.suspectEnd > 0                // empty since a Restart
 	r.suspectTruncation = r.suspectTruncation || e.epoch > r.meta.epoch // the adoption is lost too
@@ -269,8 +271,8 @@ func (r *rebuilt) applyTruncation(to stream.Offset, frame uint64) {
 	}
 }
 
-// applyLost handles a run of durable frames that are wholly unreadable. Any replica may have had
-// batches in them, so it becomes suspect, unless the manifest already has the frames' result.
+// applyLost handles the durable frames from frame to last, which are wholly unreadable, and take about bytes at pos in a file.
+// Any replica may have had batches in them, so it becomes suspect, unless the manifest already has the frames' result.
 func (s *state) applyLost(frame, last uint64, file string, pos, bytes int64) {
 	s.lastLost = last
 	if seq, ok := parseJournalName(path.Base(file)); ok {
@@ -281,8 +283,8 @@ func (s *state) applyLost(frame, last uint64, file string, pos, bytes int64) {
 	// reuses an offset (I4).
 	most := stream.Offset(bytes/stream.RecordHeaderSize + 1)
 	for _, r := range append(slices.Collect(maps.Values(s.replicas)), &s.unnamed) {
-		// The frame may have held a cut that the manifest includes. If the cut was still queued
-		// during the checkpoint, known does not show it.
+		// The frame may have held a cut that the manifest includes, so discard the earlier batches that contradict the
+		// manifest. If that cut was still queued during the checkpoint, r.known does not cover it, but r.listed does.
 		r.pending = slices.DeleteFunc(r.pending, func(p pendingBatch) bool {
 			return (frame <= r.known || p.entry.base < r.listed) && !r.meta.has(&p.entry)
 		})

@@ -332,6 +332,8 @@ func (r *Replica) uncountLocked(batches []recentBatch) {
 
 func (r *Replica) dropRecentLocked(n int) {
 	r.uncountLocked(r.recent[:n])
+	// Move the remaining batches to the front only if that is cheap compared to what was removed, and if the slice is not
+	// mostly unused. Otherwise reslice, so that a later append allocates a smaller array.
 	switch rest := len(r.recent) - n; {
 	case rest == 0:
 		r.recent = nil

@@ -76,7 +76,7 @@ func (l *Log) continueJournal(s *state) error {
 		if f.failed != nil {
 			j.keep[f.seq] = true // never reuse a bad sector
 		}
-		if f.shortened { // the next recovery needs the size too, and has a newer note
+		if f.shortened { // restore the size: the next recovery needs it too, and END will no longer have it
 			if err := errors.Join(f.file.Truncate(f.size), f.file.Sync()); err != nil {
 				return err
 			}
@@ -95,6 +95,7 @@ func (l *Log) continueJournal(s *state) error {
 	if err := l.reuseLeftovers(s, used); err != nil {
 		return err
 	}
+	// List the used files with their first frames. A file without a frame gets the first frame of its successor.
 	next := s.frame + 1
 	for i := used - 1; i >= 0; i-- {
 		next = cmp.Or(s.fileHas[files[i].seq], next)
@@ -147,6 +148,7 @@ func (l *Log) reuseLeftovers(s *state, used int) error {
 	}
 	for _, e := range entries {
 		seq, ok := parseJournalName(e.Name)
+		// The range includes the file after the used ones, in which continueJournal may continue.
 		inUse := seq >= s.manifest.firstFile && seq <= s.manifest.firstFile+uint64(used)
 		if !ok || inUse {
 			continue

@@ -65,6 +65,7 @@ func (w *rewrite) create(from stream.Offset) (err error) {
 		return errTruncated
 	}
 	w.next = segment{base: from, end: from, pos: pageSize, bytes: pageSize, created: w.old.created, sealed: w.old.sealed}
+	// A file's name has its first offset and its version. With another first offset, the name differs already.
 	if from == w.old.base {
 		w.next.version = w.old.version + 1
 	}
@@ -165,6 +166,7 @@ func (w *rewrite) replace() bool {
 		return false
 	}
 	r.segs[slices.Index(r.segs, w.old)] = w.next
+	// The copy is synced and has no surplus bytes, so the last segment needs neither a sync nor a truncation.
 	if r.lastOwnLocked().base == w.next.base {
 		r.synced, r.overlong = w.next, 0
 		r.dirty, r.dirtyFile = false, 0
@@ -178,7 +180,8 @@ func (w *rewrite) replace() bool {
 	return true
 }
 
-// supersededNow returns the files that no manifest lists whose snapshot begins afterwards.
+// supersededNow returns the files that have been superseded so far. A manifest whose snapshot begins after this call lists none
+// of them, so they can be deleted once that manifest is durable.
 func (l *Log) supersededNow() []*supersededFile {
 	l.queueMu.Lock()
 	defer l.queueMu.Unlock()

@@ -104,7 +104,8 @@ func (f *scanFile) fill() {
 	}
 }
 
-// unsure returns a read error without which walk might have found more (I27).
+// unsure returns a read error without which walk might have found more (I27). A bad page matters only if it is where the next
+// frame would begin, at the start of a file, or in a journal with a corrupt or torn frame.
 func (s *journalScan) unsure() error {
 	for _, f := range s.files {
 		if f.failed != nil && (s.blind || f.bad[0] || s.report.CorruptFrames+s.report.TornFrames > 0) {
@@ -114,13 +115,15 @@ func (s *journalScan) unsure() error {
 	return nil
 }
 
-// onlySectors reports whether most of each file was readable. Otherwise the device is failing or away.
+// onlySectors reports whether at most a quarter of each file was unreadable. Otherwise the whole device is failing or detached.
 func (s *journalScan) onlySectors() bool {
 	return !slices.ContainsFunc(s.files, func(f scanFile) bool { return int64(len(f.bad))*pageSize > f.size/4 })
 }
 
-// skipped reports whether the missing frames before frame to never existed. That is so if an earlier start
-// could read nothing, took each page for a lost frame, and continued in a new file with frame to.
+// skipped reports whether the missing frames before frame to never existed. That is so if an earlier start could read nothing
+// of the journal, counted each page as a lost frame, and continued in a new file with frame to. The signs are that frame to
+// begins a file, names no previous checksum, and has the number of the journal's first frame, first, plus the number of pages
+// in all earlier files.
 func (s *journalScan) skipped(first, to uint64) bool {
 	c, found := s.cands[to]
 	for _, f := range s.files[:c.file] {
@@ -188,8 +191,15 @@ func (s *journalScan) read(i int, pos int64, h head) *scannedFrame {
 	return fr
 }
 
-// walk visits all frames in order, beginning with frame number first. It returns
-// the number and the checksum of the last frame.
+// walk visits all frames in order, beginning with frame number first. It returns the number and the checksum of the last frame.
+//
+// Each iteration handles frame number next, in three steps:
+//   - Find the frame: at the current position, where search has seen it, or at the start of the next file. Its head must name
+//     the checksum of the previous frame, unless that frame was corrupt or lost.
+//   - If the frame is missing or corrupt, decide whether it was durable. The evidence is, in this order: later frames (search),
+//     bad sectors (probeEnd), and the file END (believeEnd). Without evidence, the frame is torn, and the walk ends.
+//   - Pass the frame to onFrame. If its directory is unreadable, pass it to onLost instead, with all missing frames up to the
+//     next one that search has found.
 func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error) {
 	i, pos := 0, int64(0) // the file and the position at which frame next should begin
 	next := first
@@ -258,6 +268,7 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 				chained = false
 				continue
 			}
+			// The lost frames reach the journal's end. END has the checksum to which the next frame must be chained.
 			if to-1 == s.end.last && s.end.crc != 0 {
 				lastCRC = s.end.crc
 			}
@@ -285,9 +296,9 @@ func (s *journalScan) walk(first uint64) (last uint64, lastCRC uint32, err error
 	return max(last, first-1), lastCRC, nil
 }
 
-// probeEnd looks for bad sectors where the journal seems to end: at or after frame next, and at the
-// start of later files. Each unreadable page may be a frame. If frame next may have a successor, all
-// these frames count as durable (I13).
+// probeEnd looks for bad sectors where the journal seems to end: at or after frame next, and at the start of later files. Each
+// unreadable page may be a frame. If frame next may have a successor, all these frames count as durable (I13), because the
+// writer begins a frame only after the previous one is durable. hasHead means that h is the valid head of frame next.
 func (s *journalScan) probeEnd(i int, pos int64, next uint64, hasHead bool, h head) {
 	s.probed = true
 	frames := uint64(0)

@@ -253,6 +253,8 @@ func (s *scanner) nextItem() (passed string, ok bool) {
 	return passed, false
 }
 
+// finish returns the result of step at the segment's end. The offsets that the scanner has not seen are lost, for the given
+// reason.
 func (s *scanner) finish(reason string) (f found) {
 	f.pos, f.unread = s.bytes, s.bad != nil
 	if s.next < s.end {
@@ -262,7 +264,8 @@ func (s *scanner) finish(reason string) (f found) {
 	return f
 }
 
-// isAtPadding reports whether the scanner is at the zeros after a run.
+// isAtPadding reports whether the scanner is at the zeros that pad a spill to a whole page. Padding never begins at a page
+// boundary, so zeros there are damage.
 func (s *scanner) isAtPadding() bool {
 	for _, c := range s.load(s.pos, int(roundUp(s.pos)-s.pos)) {
 		if c != 0 {
@@ -285,6 +288,7 @@ func (s *scanner) batchBytesFromHere(of segment) int64 {
 		header := s.headerAt(s.pos)
 		if h, isBlock := block.Peek(header); isBlock {
 			if next, err := block.Check(s.load(s.pos, h.Len())); err == nil {
+				// A block's header says how many bytes of batches precede it, and so how many remain.
 				return bytes + max(0, int64(of.batchBytes)-next.BytesBefore())
 			}
 			break
@@ -309,6 +313,7 @@ func (s *scanner) resync(from int64) bool {
 		window := s.load(from, look)
 		i := indexOfMagic(window)
 		if i < 0 {
+			// The windows overlap by 3 bytes, because a magic of 4 bytes can span two of them.
 			from += int64(max(len(window)-3, 1))
 			continue
 		}

@@ -50,6 +50,7 @@ func (l *Log) runScrub(stop <-chan struct{}) {
 	// Corruption seldom comes alone, and an operator must know all of it before accepting a loss.
 	l.OnCorruption(func(Corruption) { wait.Wake(l.scan.wanted) })
 	isUrgent := len(l.Corruption()) > 0
+	// Look for due segments about 100 times per pass, so that the reads are spread evenly.
 	tick := time.NewTicker(min(max(l.cfg.ScrubInterval/100, 10*time.Millisecond), time.Minute))
 	defer tick.Stop()
 	for s := l.newScrubber(stop); ; {
@@ -83,7 +84,8 @@ func (l *Log) newScrubber(stop <-chan struct{}) *scrubber {
 	return &scrubber{log: l, stop: stop, mark: mark, saved: mark, origin: mark}
 }
 
-// isComplete reports whether the scrubber has come back to its origin.
+// isComplete reports whether the scrubber has come back to its origin: it has wrapped around more than once, or once and
+// reached the origin's replica and offset again. The offsets are compared in reverse, because the scrub goes from new to old.
 func (s *scrubber) isComplete() bool {
 	return cmp.Or(cmp.Compare(s.wraps, 1), compareKeys(s.mark.key, s.origin.key), cmp.Compare(s.origin.offset, s.mark.offset)) >= 0
 }
@@ -122,6 +124,7 @@ func (s *scrubber) run(isUrgent bool) {
 // is nil if the log has no segments.
 func (s *scrubber) next() (*Replica, segment, uint32) {
 	replicas := s.log.Replicas()
+	// Search from the mark to the last replica, and then once more from the first.
 	for range 2 {
 		first := sort.Search(len(replicas), func(i int) bool { return compareKeys(replicas[i].key, s.mark.key) >= 0 })
 		for _, r := range replicas[first:] {

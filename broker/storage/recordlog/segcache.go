@@ -76,8 +76,8 @@ func (c *segCache) get(key stream.ReplicaKey, s segment) (*segFile, error) {
 	return f, nil
 }
 
-// readMode turns off the kernel's readahead, which would escape admission. Shared files keep it, because the mover reads
-// them from front to back in small pieces.
+// readMode turns off the kernel's readahead, whose reads would bypass the I/O scheduler. Shared files keep it, because the
+// mover reads them from front to back in small pieces.
 func readMode(s segment) vfs.Mode {
 	if s.shared != 0 {
 		return 0

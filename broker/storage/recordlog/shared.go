@@ -117,8 +117,9 @@ func (m *manifest) sharedFiles() map[uint32]int64 {
 	return oldest
 }
 
-// smallLocked reports whether the replica's unflushed tail belongs in a shared file. It does not if the replica's
-// segment needs a sync anyway, or if the mover is far behind: then slower spills hold the puts back.
+// smallLocked reports whether the replica's unflushed tail is small, and belongs in a shared file. It does not if the replica's
+// segment needs a sync anyway, or if a cut has yet to be located. Neither does it once the shared files have three times their
+// budget: the mover is then far behind, and the slower spills to segments hold back the puts.
 func (r *Replica) smallLocked() bool {
 	l := r.log
 	return r.unspilled > 0 && r.unspilled < l.cfg.shareBelow && !r.dirty && r.beforeTruncation == nil &&
@@ -185,7 +186,8 @@ func (l *Log) writePieces(buf []byte, pieces []newPiece) error {
 		return err
 	}
 	f, err := l.cache.get(stream.ReplicaKey{}, segment{shared: number})
-	if errors.Is(err, fs.ErrNotExist) { // readers and the scrub report its pieces
+	// The current file has disappeared. Continue in a new one. Readers and the scrub will report the missing pieces as damage.
+	if errors.Is(err, fs.ErrNotExist) {
 		l.shared.current.Add(1)
 		return l.writePieces(buf, pieces)
 	}
@@ -242,7 +244,9 @@ func (l *Log) currentShared() (uint32, *sharedFile, error) {
 	return number, sh.files[number], f.Close()
 }
 
-// addPiece returns false if a spill, a cut, a trim or a drop has come between.
+// addPiece adds a durable piece to the replica's segments. It returns false if a spill, a cut, a trim or a drop has intervened,
+// or if another goroutine is changing the replica's files. The piece then stays unused, and its batches stay in the unflushed
+// tail.
 func (r *Replica) addPiece(p newPiece) bool {
 	if !r.files.TryLock() {
 		return false

@@ -201,7 +201,8 @@ func (l *Log) checkSpace() {
 		writeError = l.probeDisks()
 	}
 	l.setWriteError(writeError)
-	// Retention frees nothing on a disk without segments. Only a checkpoint does.
+	// If the journal has a disk of its own, retention frees nothing there. When that disk has no room for another journal file,
+	// ask for an early checkpoint.
 	if l.journalDisk != l.shardsDisk && l.spaceLeft() < l.cfg.JournalFileSize {
 		l.inReserve.Store(true)
 	}
@@ -237,13 +238,15 @@ func (l *Log) setFull(err error) {
 // spaceLeft returns the number of free bytes above the reserve on the journal's disk.
 func (l *Log) spaceLeft() int64 { return l.journalDisk.free.Load() - l.cfg.DiskReserve }
 
-// outOfFilesChecks spans the pauses between the attempts of clients and of the log's own work.
+// outOfFilesChecks is the number of checks of the free space, one per tick, for which OutOfFiles stays true after a failure. It
+// bridges the pauses between retries, so that the result does not flap.
 const outOfFilesChecks = 10
 
 // OutOfFiles reports whether a read or a write has lately failed because the process has too many open files.
 func (l *Log) OutOfFiles() bool { return l.outOfFiles.Load() > 0 }
 
-// spend runs a write to a folder of the data directory that must succeed on a full disk (I30).
+// spend runs a write to a folder of the data directory that must succeed on a full disk (I30). It frees a part of the ballast
+// if necessary, and may call write again. Only the real file system has a ballast.
 func (l *Log) spend(folder string, write func() error) error {
 	if _, onDisk := l.fs.(vfs.Disk); !onDisk {
 		return write()

@@ -43,7 +43,7 @@ func (r *Replica) Span(from, limit stream.Offset, maxBytes int64) (end stream.Of
 }
 
 // UncompressedSpan is like Span, but counts the bytes that the records would have without compression. For
-// records from before the start, call Sample first.
+// records from before the process started, call Sample first.
 func (r *Replica) UncompressedSpan(from, limit stream.Offset, maxBytes int64) (end stream.Offset, bytes int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -67,9 +67,11 @@ func (r *Replica) PutBytes(from, to stream.Offset) int64 {
 	return bytes
 }
 
+// spanLocked walks through three regions, each with its own average record size: the offsets before the log's start, the
+// segments, and the unflushed tail. It stops at limit, or as soon as it has counted maxBytes.
 func (r *Replica) spanLocked(from, limit stream.Offset, maxBytes float64, m measure) (stream.Offset, int64) {
 	end, bytes := from, 0.0
-	// extend adds the records below an offset, and reports whether the span has room for more.
+	// extend adds the records below an offset, with stored bytes each, and reports whether the span has room for more.
 	extend := func(to stream.Offset, stored float64) bool {
 		for to = min(to, limit); end < to && bytes < maxBytes; {
 			correction, until := r.tallies.correctionAt(end, m)
@@ -82,6 +84,7 @@ func (r *Replica) spanLocked(from, limit stream.Offset, maxBytes float64, m meas
 	average := func(bytes int64, records stream.Offset) float64 {
 		return max(1, float64(bytes)/float64(max(1, records)))
 	}
+	// spilled is where the unflushed tail begins, and first is the average size of the log's oldest records.
 	spilled, first := r.start, average(r.unspilled, r.end-r.start)
 	if n := len(r.segs); n > 0 {
 		spilled, first = r.segs[n-1].end, average(m.of(&r.segs[0]), r.segs[0].end-r.segs[0].base)

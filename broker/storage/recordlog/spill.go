@@ -196,8 +196,8 @@ func (l *Log) writeRun(r *Replica, run spillRun) error {
 	return nil
 }
 
-// directSpill is the smallest write, in bytes, that bypasses the page cache. Filling new cache pages
-// is slower than writing to the disk (see DESIGN.md), and the kernel would later write them in bursts that nothing admits.
+// directSpill is the smallest write, in bytes, that bypasses the page cache. Filling new cache pages is slower than writing to
+// the disk, and the kernel would later write them back in bursts that bypass the I/O scheduler.
 const directSpill = 64 << 10
 
 func (l *Log) writeFile(f *segFile, buf []byte, at int64) (err error) {
@@ -218,6 +218,8 @@ func (r *Replica) wroteRun(s segment, fresh bool, run spillRun, places []place, 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.gen != run.gen {
+		// The run's own bytes are garbage. Generation 0 lets truncateFiles delete a new file at once. For an existing file,
+		// overlong = 1 asks for a truncation as soon as any cut is durable.
 		if last := r.lastOwnLocked(); fresh {
 			r.truncatedAway = append(r.truncatedAway, removedSegment{id: s.id(r.key)})
 		} else if last != nil && last.base == s.base && r.overlong == 0 {
@@ -239,6 +241,7 @@ func (r *Replica) wroteRun(s segment, fresh bool, run spillRun, places []place, 
 		r.dirtyFile = run.file
 	}
 	r.dirty = true
+	// Note each plain batch's position in the file, so that a cut after that batch need not read the segment.
 	i := 0
 	for j := r.recentAt(r.spilled); j < len(r.recent) && i < len(run.batches); j++ {
 		for i < len(run.batches) && run.batches[i].Base() < r.recent[j].base {
@@ -287,7 +290,8 @@ func (l *Log) segmentFor(r *Replica, run spillRun) (s segment, fresh bool, err e
 		last = *p
 	}
 	truncated := r.gen != run.gen || r.dropped
-	// A slow ledger can go without a trim for years, and would get a file for each SegmentAge.
+	// A replica with the retention UntilTrimmed can go without a trim for years, and would get a file for each SegmentAge. So
+	// its segment ages only after a trim has reached it.
 	ages := time.Duration(r.retention.Load()) != UntilTrimmed || r.start > last.base
 	r.mu.Unlock()
 	if truncated {

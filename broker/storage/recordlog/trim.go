@@ -83,8 +83,9 @@ const (
 	minSegmentSize     = 256 << 10
 )
 
-// segmentMayHave reports whether the replica's last segment may grow to a size. A trim frees only whole segments. So they
-// must be small compared to the replica, or to the space that it can expect.
+// segmentMayHave reports whether the replica's last segment may grow to a size. A trim frees only whole segments, so a segment
+// may have only 1/segmentsPerReplica of the replica's current or expected size, whichever is larger. The expected size is the
+// replica's share of the disk, or the value of ExpectSize if that is smaller. SegmentSize is the upper limit in any case.
 func (r *Replica) segmentMayHave(bytes int64) bool {
 	expected := cmp.Or(r.log.replicaShare.Load(), math.MaxInt64)
 	if kib := r.expectedKiB.Load(); kib > 0 {

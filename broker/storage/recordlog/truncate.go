@@ -162,6 +162,7 @@ func (r *Replica) truncationPointLocked(to stream.Offset) (at truncationPoint, o
 	switch {
 	case i < len(r.segs) && r.segs[i].base < to:
 		s := r.segs[i]
+		// The segment's description has the position, unless an earlier cut into the last segment has yet to be located.
 		if s.end == to && (r.beforeTruncation == nil || i < len(r.segs)-1) {
 			return truncationPoint{arrival: s.lastMs, bytes: s.bytes}, true
 		}
@@ -172,6 +173,7 @@ func (r *Replica) truncationPointLocked(to stream.Offset) (at truncationPoint, o
 	case inRecent:
 		return at, true
 	}
+	// No batch in memory or in a segment has the record before the offset. The cut is valid only at a known boundary.
 	hole := slices.ContainsFunc(r.holes, func(h stream.OffsetRange) bool { return h.End == to })
 	lost := slices.ContainsFunc(r.corruption, func(d Corruption) bool { return d.Range.End == to })
 	endsSegment := i > 0 && r.segs[i-1].end == to
@@ -236,6 +238,7 @@ func (r *Replica) truncateSegmentsLocked(to stream.Offset, at truncationPoint) {
 		return // the rest of a piece stays in the file, unused
 	}
 	r.overlong = r.gen
+	// All batches that remain in the segment were synced.
 	if !r.dirty || r.synced.end >= to {
 		r.synced = *s
 		r.dirty, r.dirtyFile = false, 0

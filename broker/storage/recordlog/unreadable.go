@@ -1,6 +1,6 @@
 package recordlog
 
-// This file holds I27: what can't be read now is not destroyed, and a verdict ends with its reason.
+// This file implements I27: records that can't be read now are not destroyed, and damage ends when its records read back.
 //
 // A running log keeps everything that it needs to find unreadable records again. A failed read
 // is first a doubt, which fails only the reads of these records. A doubt that lasts becomes
@@ -43,9 +43,9 @@ func (r *Replica) noteUnreadableLocked(d Corruption) {
 	}
 }
 
-// Intact reports whether the replica has no damage, and whether a verdict on it can end. An earlier
-// process may have found damage that no manifest has. So unless this process has seen the damage end,
-// the first call starts to verify all segments. The OnIntact function runs when that has succeeded.
+// Intact reports whether the replica has neither damage nor doubts, so that the cluster may stop treating it as faulty. An
+// earlier process may have found damage that no manifest has. So unless this process has seen the damage end, the first call
+// turns all segments into doubts, which runRechecks then verifies. The OnIntact function runs when that has succeeded.
 func (r *Replica) Intact() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -113,6 +113,8 @@ func (r *Replica) recheck() (progress bool) {
 	return progress
 }
 
+// recheckUnreadable reads a doubted range again, and reports whether the doubt has ended. It ends when no read fails, or when
+// reads have failed for Config.patience. Whatever does not verify at that point becomes damage.
 func (r *Replica) recheckUnreadable(d unreadableRange) (ended bool) {
 	bad, _, ok := r.probe(r.log.stop, d.OffsetRange)
 	if !ok {
@@ -159,7 +161,8 @@ func (r *Replica) recheckCorruption(d Corruption) (reduced bool) {
 	r.mu.Unlock()
 	l.logger.Warn("records that counted as corrupt are readable again; check the disk", slog.String("replica", r.key.String()),
 		slog.Any("records", good), slog.String("file", d.File))
-	// The manifest may have the damage. But a checkpoint would make the loss of journal frames final.
+	// The manifest may list the damage, so ask for a checkpoint. Do not if the journal has corrupt frames: an operator could no
+	// longer repair those by putting a journal file back.
 	if l.recovery.CorruptFrames == 0 {
 		l.gaveUp.Store(true)
 	}
@@ -240,7 +243,9 @@ func (l *Log) shareIfHeld(r *Replica, err error) error {
 	l.shared.mu.Lock()
 	defer l.shared.mu.Unlock()
 	for until := r.DurableEnd(); ; {
-		r.files.Lock() // wait for the mover, or addPiece would refuse one copy after another
+		// addPiece refuses a piece while the mover holds r.files. Wait for the mover, or this loop would write one useless copy
+		// after another.
+		r.files.Lock()
 		r.mu.Lock()
 		run := r.unspilledDurableLocked(nil)
 		spilled := r.spilled
@@ -257,9 +262,10 @@ func (l *Log) shareIfHeld(r *Replica, err error) error {
 	}
 }
 
-// load reads the manifest and the journal, and compares them with the segments. It returns nil for a
-// new directory. It fails if the result depends on anything that is only unavailable. There is one
-// exception: if other nodes have the records, a bad sector that stays bad counts as destroyed.
+// load reads the manifest and the journal, and compares them with the segments. It returns nil for a new directory. It fails if
+// the result depends on data that may be only temporarily unreadable. There are two exceptions, in which such data counts as
+// lost: an operator has accepted the loss, or other nodes have the records and a few bad sectors are still bad after
+// Config.patience.
 func (l *Log) load() (*state, error) {
 	for waited := false; ; waited = true {
 		s, err := loadState(l.fs, l.cfg.Dir, true)

@@ -49,7 +49,7 @@ func (l *Log) journaledRanges() (ranges []replicaRange, _ error) {
 // and may be stale, because any range is safe to verify.
 func (l *Log) unverifiedPath() string { return path.Join(l.journalDir(), "VERIFY") }
 
-// saveUnverified leaves it to the caller to sync the directory.
+// saveUnverified writes the ranges for the next process to verify. The caller must sync the directory.
 func (l *Log) saveUnverified(ranges []replicaRange) error {
 	var e encoder
 	for _, o := range ranges {

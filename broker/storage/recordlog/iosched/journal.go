@@ -62,6 +62,7 @@ func (s *Scheduler) EndJournalWrite(bytes int, took time.Duration) {
 	s.measureLocked()
 	s.load.journalBytes = 0
 	roundTrips := time.Duration(s.roundTrips)
+	// Only a small write that met no background I/O shows the volume's latency.
 	if bytes <= smallWrite && s.window.peak == 0 {
 		s.load.latency.add(took / roundTrips)
 	}
@@ -70,7 +71,8 @@ func (s *Scheduler) EndJournalWrite(bytes int, took time.Duration) {
 	if s.load.isSaturated() {
 		s.grantLocked(liveBytes)
 	}
-	// The window compares writes to new and to reused journal files, so only one round trip counts.
+	// A write to a new journal file needs more round trips than one to a reused file. The window compares both kinds, so remove
+	// the time of the extra round trips.
 	took = max(took-(roundTrips-1)*s.load.latency.value, took/roundTrips)
 	s.window.endWrite(took, bytes, liveBytes)
 	s.dispatchLocked()
@@ -83,7 +85,7 @@ func (s *Scheduler) TransferTime(took time.Duration) time.Duration {
 	return took - time.Duration(s.roundTrips)*s.load.latency.value
 }
 
-// grantLocked credits each class that has demand for some bytes of puts.
+// grantLocked adds credit to each class that has demand: its weight for each of putBytes, the live bytes of a journal write.
 func (s *Scheduler) grantLocked(putBytes int) {
 	var shares [classes]float64
 	for class := range Class(classes) {
@@ -99,7 +101,8 @@ func (s *Scheduler) grantLocked(putBytes int) {
 		c := &s.classes[class]
 		earned := int(share * float64(putBytes))
 		c.credit = min(c.credit+earned, maxCredit)
-		c.granted = max(earned, c.granted-c.granted/4) // small writes come between the large ones
+		// granted decays by only a quarter per write, so that it remembers the large writes across the small ones between them.
+		c.granted = max(earned, c.granted-c.granted/4)
 	}
 }
 
@@ -137,8 +140,9 @@ func (s *Scheduler) SharesByBytes() bool {
 	return s.load.isSaturated()
 }
 
-// AssumeSaturated shares the volume by bytes for a moment. It is for a follower whose leader is saturated: only some of the
-// leader's puts reach it live, but it must also overtake the others.
+// AssumeSaturated makes the volume count as saturated for reserveFor, so that classes earn credit. It is for a follower whose
+// leader is saturated. Only some of the leader's puts reach that follower live, so it measures a low load, but its catch-up
+// must be faster than all of them.
 func (s *Scheduler) AssumeSaturated() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -17,9 +17,14 @@ const (
 
 // A load estimates how much of the volume's time goes to the writes of puts. It measures only the journal, because flushes
 // come in bursts that fill the volume at any load, and include catch-up. Operations that run together divide the time by their bytes.
+//
+// excess works like a leaky bucket. It grows while the writes take more than writeLimit of the time, and shrinks while they
+// take less. For example, a journal that writes large frames without a pause has a share of 2 (writesPerPut). excess then grows
+// by 1.5 s per second, and the volume counts as saturated after a third of a second.
 type load struct {
 	latency      median[time.Duration] // per round trip of the small journal writes that had the disk to themselves
 	journalBytes int                   // of the running journal write, without catch-up; 0 if it is small
+	// transferAt is when the running journal write has waited out the volume's latency, and begins to transfer bytes.
 	transferAt   time.Time
 	measuredAt   time.Time
 	excess       time.Duration
@@ -30,7 +35,8 @@ func (l *load) isSaturated() bool {
 	return l.excess > writeBurst || l.measuredAt.Before(l.assumedUntil)
 }
 
-// beginWrite leaves out the write's latency, during which other operations could use the volume's whole throughput.
+// beginWrite notes the start of a journal write. The write's latency does not count as load, because other operations could use
+// the volume's whole throughput meanwhile.
 func (l *load) beginWrite(liveBytes int, latency time.Duration) {
 	if liveBytes > smallWrite {
 		l.journalBytes, l.transferAt = liveBytes, time.Now().Add(latency)
@@ -48,6 +54,7 @@ func (l *load) measure(otherBytes int) {
 	l.advance(now, writesPerPut*float64(l.journalBytes)/float64(max(l.journalBytes+otherBytes, 1)))
 }
 
+// advance accounts for the time from measuredAt until to, of which the writes of puts took the given share.
 func (l *load) advance(to time.Time, share float64) {
 	elapsed := to.Sub(l.measuredAt)
 	if elapsed <= 0 {

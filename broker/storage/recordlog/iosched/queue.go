@@ -66,10 +66,12 @@ func (q *queue) add(r *request) {
 	a := q.accountOf(r.owner)
 	a.usedAt = time.Now()
 	if len(a.requests) == 0 {
+		// An owner that was idle may make up for at most maxArrears.
 		a.position = max(a.position, q.front-maxArrears)
 		q.waiting = append(q.waiting, a)
 	}
 	at := len(a.requests)
+	// The slice of an old operation goes before those of operations that began later.
 	for isOld := time.Since(r.began) > overtakeAfter; isOld && at > 0 && a.requests[at-1].began.After(r.began); {
 		at--
 	}
@@ -153,7 +155,7 @@ func (q *queue) remove(r *request) bool {
 	return true
 }
 
-// arrears returns how many bytes an owner has got less than another owner.
+// arrears returns by how many bytes an owner is behind the owner that has got the most, up to maxArrears.
 func (q *queue) arrears(owner uint64) int {
 	a := q.accounts[owner]
 	if a == nil {

@@ -1,9 +1,16 @@
-// Package iosched shares a broker's volume between the journal and all other I/O of records.
+// Package iosched shares a broker's volume between the journal and all other I/O of records, the background I/O.
 //
-// Background I/O is cut into slices, and only a window of bytes is in flight at a time, so that the journal's writes find a
-// short queue at the disk (window.go). While writes saturate the volume (load.go), each journal write also earns every
-// waiting class a credit, by its weight. A class with credit may exceed the window, and the journal waits until reads have
-// spent theirs (journal.go).
+// A volume serves requests in their order of arrival, so each byte in its queue delays the journal, and with it every put.
+// Background operations are therefore cut into slices, and each slice is a request that waits for admission. There are two
+// modes:
+//   - Normally, only a window of bytes is in flight at a time, so that the journal's writes find a short queue (window.go).
+//   - While puts saturate the volume (load.go), the window alone would starve the background I/O. So each journal write also
+//     earns every active class a credit in bytes, by its weight. A class with credit may exceed the window, and the journal
+//     waits until reads have spent theirs (journal.go).
+//
+// Within a class, the owners of requests, which are streams, get equal bytes (queue.go). A catch-up is the copying of old
+// batches to a follower that is behind. Its bytes go through the journal too, and the live bytes of a journal write are the
+// others.
 package iosched
 
 import (
@@ -31,8 +38,9 @@ const (
 var weights = [classes]float64{Flush: 2, CatchUp: 2, Repair: 1.5, Replay: 1}
 
 const (
-	// maxWeight limits the sum of the weights beside Flush. A put is written twice and keeps half of the volume, so a sum of 2
-	// could not be served, and classes with many callers would crowd out those with one.
+	// maxWeight limits the sum of the weights of the active classes other than Flush; grantLocked scales them down to it. Puts
+	// keep half of the volume and write each byte twice, so the other half has at most 2 bytes for each byte of puts. If the
+	// classes earned more credit than they can spend, those with many callers would crowd out those with one.
 	maxWeight = 1.8
 	// minCost is the least that a request counts, because volumes also limit the number of operations.
 	minCost = 16 << 10
@@ -165,6 +173,7 @@ func (s *Scheduler) dispatchLocked() {
 	room := s.window.limit() - s.inFlightLocked()
 	for class := range Class(classes) {
 		c := &s.classes[class]
+		// While a catch-up or a repair is active, replays get only their one guaranteed request, and their credit.
 		if class == Replay && (s.isActiveLocked(CatchUp) || s.isActiveLocked(Repair)) {
 			room = 0
 		}
@@ -224,8 +233,11 @@ func (s *Scheduler) inFlightLocked() (bytes int) {
 // Slice is SliceOf for the I/O that has no owner.
 func (s *Scheduler) Slice(class Class) int { return s.SliceOf(0, class) }
 
-// SliceOf returns the most bytes for one operation, in whole pages. A single caller can get its share of the disk only through
-// the size of its operations. So slices grow with the owner's part of the credit and with its arrears, and replays get smaller ones.
+// SliceOf returns the most bytes for one request of an owner, in whole pages. A caller that makes one request at a time can get
+// its share of the disk only through the size of its requests. So the result is the largest of these:
+//   - half of the window, or a quarter for a replay;
+//   - the owner's equal part of its class's credit;
+//   - the owner's arrears, up to three quarters of the window, or on a saturated volume up to the credit of one journal write.
 func (s *Scheduler) SliceOf(owner uint64, class Class) int {
 	if class == Flush && s.isUrgent() {
 		return maxWindow

@@ -14,14 +14,15 @@ const (
 	// Background I/O may add half of the journal's latency, but at least minDelay and at most maxDelay.
 	minDelay = 3 * time.Millisecond
 	maxDelay = 20 * time.Millisecond
-	// baselineExpiry is the time without a write that ran alone, after which writes that come close to that count instead.
+	// baselineExpiry is the time without a write that ran alone, after which writes beside the smallest window count for the
+	// baseline instead: see replacesLoneWrite.
 	baselineExpiry = 3 * pauseEvery
 	// A write is rare if the previous one began rareAfter earlier. It can double the window up to initialWindow, and the baseline
 	// is the median of only rareSamples such writes. Otherwise both would take minutes to follow the volume.
 	rareAfter   = time.Second
 	rareSamples = 3
-	// A queue that never empties hides that the volume has become faster. So after restartAfter writes that came too late for
-	// a pause, the window restarts at its smallest size.
+	// If the volume's queue never empties, the baseline does not notice that the volume has become faster. So after
+	// restartAfter writes that were too far apart to fall into a pause, the window restarts at its smallest size.
 	restartAfter = 64
 	// unusedAfter is the time after which a window that is hardly used becomes small again. Its size may come from cached
 	// reads or from a volume's burst allowance, and the next replay would fill it at once.
@@ -74,17 +75,20 @@ func (w *window) noteInFlight(bytes int) {
 	}
 }
 
-// isUsedBy reports whether the bytes in flight test the window's size. A single reader takes a quarter of it.
+// isUsedBy reports whether the bytes in flight are enough to show the effect of the window's size. The threshold is just below
+// the quarter of the window that a single reader takes (see SliceOf).
 func (w *window) isUsedBy(bytes int) bool { return bytes >= w.size/5 }
 
 func (w *window) allowedDelay() time.Duration {
 	return min(max(w.baseline.value/2, minDelay), maxDelay)
 }
 
+// addToBaseline adds a journal write to the baseline's medians. If the write took less than half of the baseline although it
+// met other I/O, the earlier samples are outdated, and it replaces them all.
 func (w *window) addToBaseline(took time.Duration, bytes int) {
 	samples := medianSamples
 	switch {
-	case w.peak > 0 && took < w.baseline.value/2: // it beats the baseline even beside other I/O
+	case w.peak > 0 && took < w.baseline.value/2:
 		samples = 1
 	case w.gap >= rareAfter:
 		samples = rareSamples
@@ -104,7 +108,14 @@ func (w *window) replacesLoneWrite(bytes int, isCatchUp bool) bool {
 	return w.size == minWindow && w.peak <= leastPeak && time.Since(w.ranAloneAt) > baselineExpiry
 }
 
-// endWrite adapts the window to a journal write, of whose bytes liveBytes were not catch-up.
+// endWrite adapts the window to a journal write, of whose bytes liveBytes were not catch-up. A write that ran alone only
+// updates the baseline. For any other, delay is the time that background I/O has added:
+//   - Above the allowed delay, the window shrinks at once by the ratio of the allowed to the actual duration, and by another
+//     tenth.
+//   - The window stays if it was hardly used, or if the write was far smaller than those of the baseline. A short delay proves
+//     nothing then.
+//   - Below half of the allowed delay, the window grows by an eighth, or up to double after a rare write.
+//   - Otherwise it is near its best size, and grows by a sixteenth.
 func (w *window) endWrite(took time.Duration, bytes, liveBytes int) {
 	if w.peak == 0 {
 		w.addToBaseline(took, bytes)
@@ -124,7 +135,7 @@ func (w *window) endWrite(took time.Duration, bytes, liveBytes int) {
 		factor := 0.9 * (w.baseline.value + allowed).Seconds() / (w.baseline.value.Seconds() + delay)
 		w.size = max(int(float64(w.size)*factor), minWindow)
 	case !w.isUsedBy(w.peak):
-	case bytes < w.baselineBytes.value/4: // it beats the baseline of much larger writes even after a long wait
+	case bytes < w.baselineBytes.value/4:
 	case delay < allowed.Seconds()/2:
 		rarity := min(w.gap.Seconds()/rareAfter.Seconds(), 1)
 		reopened := min(w.size+int(rarity*float64(w.size)), initialWindow)

@@ -10,7 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Cached asks mincore, because a read with RWF_NOWAIT starts to read the missing pages on some kernels.
+// Cached implements the function Cached. It maps the range and asks mincore, which sets the lowest bit of a page's byte if the
+// page is in the cache. A read with RWF_NOWAIT would start to read the missing pages on some kernels.
 func (f diskFile) Cached(pos int64, size int) int {
 	pageSize := os.Getpagesize()
 	before := int(pos % int64(pageSize))

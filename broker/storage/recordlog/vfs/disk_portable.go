@@ -21,4 +21,5 @@ func (diskFile) disableReadahead() {}
 
 func available(s *unix.Statfs_t) int64 { return int64(s.Bavail) * int64(s.Bsize) }
 
+// surelyAt is a shortcut that only Linux has. Without it, CheckSameFile always calls stat.
 func surelyAt(string, fs.FileInfo) bool { return false }

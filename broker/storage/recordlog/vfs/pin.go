@@ -8,8 +8,9 @@ import (
 	"syscall"
 )
 
-// CheckSameFile returns an error if name no longer leads to the file that was found there (I28). If found
-// is nil, any file will do. An I/O error proves nothing about the name, so CheckSameFile ignores it.
+// CheckSameFile returns an error if name no longer leads to the file that was found there. A node must acknowledge only writes
+// to files that its next start will read (I28). If found is nil, any file will do. An I/O error proves nothing about the name,
+// so CheckSameFile ignores it.
 func CheckSameFile(name string, found fs.FileInfo) error {
 	if found != nil && surelyAt(name, found) {
 		return nil

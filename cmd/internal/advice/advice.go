@@ -29,14 +29,19 @@ type Target struct {
 }
 
 const (
+	// These are parts of patterns: a shell's quoted strings, and the characters that end an unquoted word. A single-quoted
+	// string may continue after a quote that is written as '\'' or as '"'"'.
 	doubleQuoted = `"(?:[^"\\\n]|\\.)*"`
 	singleQuoted = `'[^']*'(?:(?:\\'|"'")'[^']*')*`
 	delimiters   = `\s'";()&|<>#` + "`"
 )
 
 var (
-	// commandStart also matches double-quoted text, which is how messages quote users, so that Apply can skip it.
+	// commandStart matches the program's name at the start of a word. It also matches double-quoted text, which is how messages
+	// quote users, so that apply can skip that text.
 	commandStart = lazy.Regexp(`\B` + doubleQuoted + "\\B|(?:^|[\\s'`(])shardstream\\b")
+	// nextWord matches a space and one argument: a quoted string, perhaps after "--flag=", or an unquoted word. A comma or a
+	// colon at the end of an unquoted word belongs to the sentence, and so ends the command.
 	nextWord     = lazy.Regexp(`^ ((?:[\w-]+=)?(?:` + singleQuoted + `|` + doubleQuoted + `)|[^` + delimiters + `]*[^,:` + delimiters + `])`)
 	nextSentence = lazy.Regexp(`^\. [A-Z]`)
 	plainWord    = lazy.Regexp(`^[\w@%+:,./-]+$`)
@@ -99,6 +104,8 @@ func splitCommand(text string) (words []string, rest string) {
 	}
 }
 
+// addFlags inserts the target's flags into a command's arguments, before any "--". It keeps the flags that the command has, and
+// adds none if the command names its own endpoint or profile.
 func (t Target) addFlags(words []string) []string {
 	end := slices.Index(words, "--")
 	if end < 0 {

@@ -38,6 +38,7 @@ func (p *Player) reshard(ctx context.Context, step Step) (err error) {
 			p.skip(step, "the stream has too few open shards")
 			return nil
 		}
+		// If the first parent is no longer open, an earlier attempt has succeeded, and only its response was lost.
 		if slices.Contains(open, parents[0]) {
 			err = p.closeParents(ctx, parents)
 		}

@@ -19,7 +19,8 @@ const (
 const (
 	// A schedule consists of equal rounds of at most maxRound. Each round has every kind of step once.
 	maxRound = time.Minute
-	// A round's API steps begin one slot apart, and last up to maxSlots, so they overlap.
+	// API steps are those that do not break a node. A round is divided into equal slots, and one API step begins in each. A
+	// step lasts up to maxSlots slots, so the steps overlap.
 	maxSlots = 3
 )
 
@@ -39,8 +40,9 @@ type card struct {
 	minSlots               int
 }
 
-// The errors leave enough calls for an application to make progress. Lease errors must outlast a KCL's failover time, and
-// lost responses last long, because they cause the duplicates that every kind of consumer sees.
+// deck has a card for each kind of API step. The rates of errors are low enough for an application to make progress. Lease
+// errors must outlast the failover time of a Kinesis Client Library (KCL) worker. Lost responses last long too, because they
+// cause the duplicates that every kind of consumer sees.
 var deck = []card{
 	{faults.Throttle, 10, 30, 1},
 	{faults.InternalError, 10, 30, 1},
@@ -78,6 +80,7 @@ func apiSteps(random *rand.Rand, startMs, roundMs int64, stream string) (steps [
 	if merge < split { // the stream may have only one shard
 		cards[split], cards[merge] = cards[merge], cards[split]
 	}
+	// The extra slots let the last step end within the round.
 	slotMs := roundMs / int64(len(cards)+maxSlots-1)
 	for i, c := range cards {
 		step := Step{AtMs: startMs + int64(i)*slotMs, Spec: faults.Spec{Kind: c.kind, Stream: stream}}
@@ -95,7 +98,8 @@ func apiSteps(random *rand.Rand, startMs, roundMs int64, stream string) (steps [
 	return steps
 }
 
-// nodeSteps breaks one node at a time, and then gives it as long to catch up, so that the cluster keeps its quorum.
+// nodeSteps returns one step of each kind of node fault. Each lasts for the middle half of its slot, so the node has as long to
+// catch up before the next fault, and the cluster keeps its quorum.
 func nodeSteps(random *rand.Rand, startMs, roundMs int64, nodes []string) (steps []Step) {
 	kinds := shuffled(random, []faults.Kind{faults.Kill, faults.Pause, faults.CutOff, faults.Slow})
 	slotMs := roundMs / int64(len(kinds))

@@ -131,6 +131,7 @@ func (f *configFile) addSection(n *kong.Node, prefix string, members []yamlfile.
 	return nil
 }
 
+// add adds one key of command n's section: a subcommand's section, or a setting. prefix is the section's path, for messages.
 func (f *configFile) add(n *kong.Node, prefix string, m yamlfile.Member) (err error) {
 	at, flag := configKey{n, m.Name}, findSetting(n, m.Name)
 	m.Name = prefix + m.Name
@@ -145,9 +146,11 @@ func (f *configFile) add(n *kong.Node, prefix string, m yamlfile.Member) (err er
 		return f.addSection(n.Children[child], m.Name+".", members)
 	case child >= 0 && yamlfile.IsNull(m.Value):
 		// This is an empty section or an empty setting: certs names a command and a flag.
+	// No flag has this name, because the status is always 503. The files that release 1.4.0 generated have it
+	// with that value, so it is ignored: their gateways must still start after an upgrade.
 	case at.name == "failed-batch-status":
 		if m.Value.Value == "503" {
-			return nil // each bundle of release 1.4.0 has this, and its gateway must survive the package's upgrade
+			return nil
 		}
 		return m.Errorf("remove %s: a PutRecords call that stores nothing because of an outage always gets status 503", m.Name)
 	case flag == nil && findSetting(n, values.Word(at.name)) != nil:

@@ -43,8 +43,9 @@ func CheckSyntax(command *kong.Context, text []byte) error {
 	return nil
 }
 
-// ConfiguredServers returns the servers that the file of --config has settings for. Those are the servers with a section,
-// and as few others as explain the top-level keys. The order of servers breaks ties.
+// ConfiguredServers returns the servers that the file of --config has settings for. Those are the servers with a section. A
+// top-level key that none of them takes adds one more: of the servers with that flag, the one that takes the most top-level
+// keys, or the first in servers after a tie. A key for the connection adds none, because it may be meant for client commands.
 func (p *Parser) ConfiguredServers(servers []string) (configured []string, _ error) {
 	if info, err := os.Stat(p.file.path); err == nil && !info.Mode().IsRegular() {
 		return nil, Usagef("--config %s: want a regular file, because each server's check reads it again", p.file.path)

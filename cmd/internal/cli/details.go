@@ -25,7 +25,8 @@ func AgeOf[N int | int32 | int64 | float64](seconds N) time.Duration {
 // AdviceLabels lists the names under which DetailLines prints suggested commands.
 var AdviceLabels = []string{"do", "read it", "skip it", "narrow it", "read oldest", "more batches"}
 
-// DetailLines returns a function that prints a name and a value, unless the value is empty. Functions choose some values.
+// DetailLines returns a function that prints a name and a value, unless the value is empty. It escapes unprintable characters,
+// because a value can be text that another program has chosen, such as a Lambda function's error.
 func DetailLines(w io.Writer) func(name, value string) {
 	return func(name, value string) {
 		if slices.Contains(AdviceLabels, strings.TrimSpace(name)) {

@@ -66,7 +66,8 @@ func (b BuildInfo) Short() string {
 	return b.Version + "-" + b.Commit[:min(7, len(b.Commit))]
 }
 
-// NewLogger returns the process's logger. bundle gets each line too, but no foreign text. The parser has checked format and level.
+// NewLogger returns the process's logger. bundle collects the lines for support bundles, so text from other servers stays
+// redacted there (see package foreign). The parser has checked format and level.
 func NewLogger(stderr, bundle io.Writer, format, level string) *slog.Logger {
 	var l slog.Level
 	_ = l.UnmarshalText([]byte(level))

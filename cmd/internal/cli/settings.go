@@ -37,10 +37,12 @@ func limitSettings(k *kong.Kong) error {
 	return nil
 }
 
-// safeguards lists the options that protect records, their order or their secrecy. So does the --from of a new consumer.
+// safeguards lists the options that protect records, their order or their secrecy. The --from of a create command is a
+// safeguard too.
 var safeguards = []string{"partition-key", "key-field", "key-regexp", "max-receives", "kms-key", "bucket-owner", "verify"}
 
-// checkSafeguards returns an error if only an environment variable asks for a safeguard, which the command would then omit.
+// checkSafeguards returns an error if the environment variable for a safeguard is set, but its flag is not. Safeguards are not
+// settings, so the command would ignore the variable, and silently run without the protection that the user expects.
 func checkSafeguards(command *kong.Context) error {
 	for _, f := range command.Flags() {
 		isSafeguard := slices.Contains(safeguards, f.Name) || (f.Name == "from" && command.Selected().Name == "create")

@@ -16,9 +16,9 @@ const (
 	ExitUsage   = 2
 )
 
-// wrongSettingVariable names another exit status for the mistakes that no restart can cure. A supervisor needs it, because Go also
-// ends a crashed process with status 2. It is no flag, because it must work when the flags can't be parsed, and because earlier
-// releases must run under the same systemd unit.
+// wrongSettingVariable is an environment variable that sets the exit status for mistakes that no restart can fix. A supervisor
+// can't tell those by ExitUsage, because Go also ends a crashed process with status 2. The systemd units set it to 78. It is
+// not a flag, because it must work when the flags can't be parsed, and because earlier releases must run under the same unit.
 const wrongSettingVariable = "SHARDSTREAM_WRONG_SETTING_STATUS"
 
 // usageError is a mistake in the command line. Its exit status is 2.
@@ -35,13 +35,14 @@ type settingError struct{ error }
 
 func (e settingError) Unwrap() error { return e.error }
 
-// Settingf is like Usagef, for a wrong setting that has exit status 1 in a release.
+// Settingf is like Usagef, for a wrong setting whose usual exit status is 1 instead of 2. wrongSettingVariable applies to both.
 func Settingf(format string, args ...any) error { return settingError{fmt.Errorf(format, args...)} }
 
 // wrongPath lists the errors of the operating system that a wrong setting causes. The others, such as a full disk, may pass.
 var wrongPath = []syscall.Errno{syscall.ENOENT, syscall.ENOTDIR, syscall.EISDIR, syscall.EACCES, syscall.EPERM, syscall.EROFS}
 
-// statusOf returns the exit status for a mistake: the supervisor's, or the usual one.
+// statusOf returns the exit status for a mistake: that of wrongSettingVariable if it is set, and otherwise the usual one. An
+// error of the operating system that may be temporary also gets the usual status, so that the supervisor restarts the process.
 func statusOf(mistake error, usual int) int {
 	cause, fromSystem := errors.AsType[syscall.Errno](mistake)
 	mayPass := fromSystem && !slices.Contains(wrongPath, cause)

@@ -41,8 +41,9 @@ func wrapMapper(v *kong.Value) {
 	}
 }
 
-// typedMapper converts a value to the form that kong's own mapper takes. It keeps its remarks for
-// checkTypedValues, because only then is it known which of flag, variable and key counts.
+// typedMapper converts a value to the form that kong's own mapper takes. kong also decodes values that a flag then overrides,
+// and an invalid one of those must not fail the command. So typedMapper only collects its errors and warnings, by the value's
+// origin. checkTypedValues later reports those of the value that counts.
 type typedMapper struct {
 	plain  kong.Mapper
 	isBool bool

@@ -83,7 +83,8 @@ func convertFloat(word string) (string, error) {
 	return word, nil
 }
 
-// convertSize warns of a number without a unit that is so far below the default that it probably means MiB.
+// convertSize converts a size to a number of bytes. It warns of a number without a unit that probably means MiB: one that is
+// below both 1/1024 of the flag's default and 64 KiB.
 func convertSize(v *kong.Value, t reflect.Type, word string) (plain, warning string, err error) {
 	if strings.HasSuffix(v.Name, "rate") {
 		word = strings.TrimSuffix(word, "/s")
@@ -100,8 +101,8 @@ func convertSize(v *kong.Value, t reflect.Type, word string) (plain, warning str
 	return plain, warning, err
 }
 
-// convertPath keeps a path that exists below a directory named ~. Older releases created that directory,
-// and it may hold a node's data.
+// convertPath expands a leading ~ to the home directory, unless the path exists as written. Older releases took ~ literally and
+// created a directory of that name, which may hold a node's data.
 func convertPath(v *kong.Value, word string) (plain, warning string, err error) {
 	plain, err = values.Path(word)
 	if plain != word && v.Tag.Type != "existingfile" {

@@ -45,8 +45,9 @@ func (f *ClusterFlags) AfterApply(command *kong.Context) error {
 // Brokers returns the flags for further calls to the brokers, after View has succeeded.
 func (f *ClusterFlags) Brokers() *BrokerFlags { return &f.brokers }
 
-// strengths returns how firmly the user has named the endpoint and the brokers. A variable counts
-// no more than the file here, because AWS's variables are often meant for other programs.
+// strengths returns how firmly the user has named the endpoint and the brokers, as the ranks of their origins. The config file,
+// AWS_PROFILE and environment variables count equally here, because AWS's variables are often meant for other programs. Only
+// brokers need a certificate, so --certs or the certificates of a named profile count as naming the brokers.
 func (f *ClusterFlags) strengths() (endpoint, brokers cli.Rank) {
 	level := func(r cli.Rank) cli.Rank {
 		if r == cli.ByFile || r == cli.ByAWSProfile {
@@ -72,7 +73,9 @@ func (f *ClusterFlags) isOneProfile() bool {
 	return f.profile.name != "" && f.from == f.profile.origin() && f.brokers.from == f.from
 }
 
-// View reads the brokers' metadata. If the user has named a gateway at least as firmly, that must not be another cluster's.
+// View reads the brokers' metadata. If the user has named an endpoint at least as firmly, View also asks that gateway for its
+// cluster, and fails if the two differ. If the gateway can't tell, View fails only if the endpoint is named more firmly than
+// the brokers and the certificates, and the two addresses are not both the defaults.
 func (f *ClusterFlags) View(ctx context.Context) (*health.View, error) {
 	endpoint, brokers := f.strengths()
 	f.hasUsedBrokers = true
@@ -149,7 +152,8 @@ func (f *ClusterFlags) gatewayClusterID(ctx context.Context) (string, error) {
 	return sdk.ClusterID(ctx, client)
 }
 
-// resolveEndpoint waits for the lookup of an endpoint's host, or of its proxy. The call that follows reports any error.
+// resolveEndpoint waits for the DNS lookup of an endpoint's host, or of its proxy, so that a slow lookup does not use up
+// checkTimeout. The call that follows reports any error.
 func resolveEndpoint(ctx context.Context, endpoint string) {
 	request, err := http.NewRequest(http.MethodGet, endpoint, nil)
 	if err != nil {

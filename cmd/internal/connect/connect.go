@@ -2,6 +2,10 @@
 //
 // Commands embed its structs of flags. kong calls AfterApply on each exported struct that is embedded, from the
 // outermost, so a second call must change nothing. It calls only the outermost method of an unexported struct.
+//
+// A profile is a section of ~/.aws/config, which can name a gateway's endpoint, the brokers, and an access key. Each address
+// can also come from a flag, an environment variable or the config file, and cli.Rank orders these origins. They can disagree,
+// so the package checks that a command does not mix the addresses of two clusters (cluster.go, profile.go).
 package connect
 
 import (

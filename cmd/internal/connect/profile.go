@@ -119,7 +119,9 @@ func (f *ClusterFlags) CheckProfile() error {
 func (p profile) isDamaged() bool { return p.Flaw != nil && !errors.Is(p.Flaw, awsconfig.ErrNoSection) }
 
 // checkAddress returns an error if the user has selected a profile, but the command would use an address that may be another
-// cluster's. The AWS SDK skips the lines that it can't read, so a mistake in a profile looks like a missing address.
+// cluster's. address is the origin of that address. It is safe if it overrides the profile, if it comes from the intact
+// profile, or if the user has set it elsewhere and the profile has only an access key. A flawed profile is an error, because
+// the AWS SDK skips the lines that it can't read, so a mistake looks like a missing address. noun and fix complete the message.
 func (p profile) checkAddress(address cli.Origin, noun, fix string) error {
 	switch {
 	case p.name == "", address.Rank > p.rank(), address == p.origin() && !p.isDamaged():

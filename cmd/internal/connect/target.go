@@ -40,6 +40,8 @@ const (
 )
 
 // AdviceTarget implements Command.
+// It omits an address that --profile already gives. The brokers get a placeholder, unless the profile names them too, or the
+// endpoint is the default.
 func (f *EndpointFlags) AdviceTarget() advice.Target {
 	t := advice.Target{Profile: f.Profile, Endpoint: f.Endpoint, Broker: advice.UnknownBroker}
 	if f.Endpoint == "aws" || f.regionFrom.Rank == cli.ByFlag || f.regionFrom.Rank == cli.ByFile {
@@ -60,6 +62,8 @@ func (f *EndpointFlags) AdviceTarget() advice.Target {
 }
 
 // AdviceTarget implements Command.
+// It omits a value that --profile already gives. The endpoint gets a placeholder, unless the profile names it too, or the
+// brokers are the default and need no certificate.
 func (f *BrokerFlags) AdviceTarget() advice.Target {
 	t := advice.Target{Profile: f.Profile, Endpoint: advice.UnknownEndpoint, Broker: strings.Join(f.Broker, ","), PrefersBrokers: true}
 	if !f.profile.isOrigin(f.certsFrom) {

@@ -135,6 +135,7 @@ func (b brokers) shards(s *metadata.Stream) []Shard {
 }
 
 func (b brokers) queues(ctx context.Context, s *metadata.Stream) []Queue {
+	// A queue keeps its state in a ledger, an internal stream with one shard.
 	var ledgers []*metadata.Stream
 	for _, name := range b.view.Meta.LedgerNames() {
 		if l := b.view.Meta.StreamByName(name); l.Queue.GetStreamId() == s.Id {
@@ -154,10 +155,12 @@ func (b brokers) queues(ctx context.Context, s *metadata.Stream) []Queue {
 	return queues
 }
 
-// keyMargin covers puts in flight and brokers that lag behind. The metadata uses the same
-// margin.
+// keyMargin is how much longer than the retention period a retired data key may be needed. Puts in flight and brokers that lag
+// behind can still store records with that key. The metadata uses the same margin.
 const keyMargin = 24 * time.Hour
 
+// DataKeysOf returns the keys that encrypt a stream's records, and for each retired one the time until which records may need
+// it.
 func DataKeysOf(c *pb.ClusterInfo, s *pb.Stream, now time.Time) []DataKey {
 	rows := []DataKey{}
 	for _, k := range s.DataKeys {

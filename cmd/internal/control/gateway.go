@@ -53,6 +53,7 @@ func (g Gateway) Find(ctx context.Context, nameOrARN string) (*Target, error) {
 // TargetOf returns the Target for a stream that a Gateway has found.
 func TargetOf(ctx context.Context, s *sdk.Stream) *Target {
 	o, err := s.Overview(ctx)
+	// A mirror's size limit is not in force before its promotion.
 	if o.MaxBytesWaits {
 		o.MaxBytes = 0
 	}
@@ -135,6 +136,7 @@ func (g Gateway) Consumers(e *cli.Env, f lag.Filter) (list []*lag.Consumer, err 
 // PlanRewind implements Cluster.
 func (g Gateway) PlanRewind(ctx context.Context, f lag.Filter, to values.StreamPosition, idle time.Duration) (Rewind, error) {
 	f.Stream, _ = ParseStreamARN(f.Stream)
+	// The first call is a dry run, which returns the plan.
 	steps, err := sdk.Rewind(ctx, g.Client, f, to, idle, true)
 	apply := func() ([]lag.Step, error) { return sdk.Rewind(ctx, g.Client, f, to, idle, false, steps...) }
 	return Rewind{Steps: steps, Apply: apply}, adviseBrokers(err)

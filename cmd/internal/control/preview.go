@@ -89,10 +89,12 @@ func (g Gateway) Preview(ctx context.Context, s *Target, d lag.Deletion) *lag.Pr
 	return p
 }
 
-// lagSlack covers the age of a measurement, so that a doubt counts as a loss.
+// lagSlack allows for the age of a lag measurement, so that a consumer near the boundary counts as losing records.
 const lagSlack = 2 * time.Second
 
-// estimate stands in for a preview if the access key may not ask for one, or if the request has failed.
+// estimate stands in for a preview if the access key may not ask for one, or if the request has failed. It can't count the
+// deleted records. It assumes that a consumer loses up to all of its unread records if its lag reaches the age from which
+// records are deleted.
 func (g Gateway) estimate(ctx context.Context, s *Target, d lag.Deletion) *lag.Preview {
 	p := &lag.Preview{Size: lag.Size{Partial: true}, Deleted: lag.Size{Partial: true}}
 	if sizes, err := sdk.StreamSizes(ctx, g.Client, s.Name); err == nil {

@@ -2,6 +2,16 @@
 //
 // The workstation's directory has the CA, the list of machines, and the files that the operator edits. Generate derives
 // one bundle per machine from them, and Installer applies a bundle. Either completes an interrupted run when it runs again.
+//
+// Generate is the command "cluster init", and Installer is "cluster install". Each machine runs a broker and a gateway as
+// systemd units. These terms recur:
+//   - The plan is the list of machines (plan.go). A rehearsal is a plan for localhost alone (rehearsal.go).
+//   - A bundle is an archive with one machine's settings, certificates and access keys. It can also have extra files, which the
+//     operator supplies (files.go).
+//   - The receipt is a machine's record of its last installation (receipt.go). It tells local edits from changes in a bundle.
+//   - A keyring is a file with the master keys of encrypted streams. The installer checks that none of them gets lost
+//     (keycheck.go).
+//   - A loss is a harmful side effect, which the operator must accept by its name with --accept-loss (package loss).
 package deployment
 
 import (

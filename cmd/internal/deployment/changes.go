@@ -31,7 +31,9 @@ type change struct {
 // mayKeep reports whether a local edit can stay without hiding anything that the bundle brings.
 func (c change) mayKeep() bool { return c.edited && !c.updated && c.old != nil }
 
-// compare returns the changes to make, and the paths of the files that keep their local edits.
+// compare returns the changes to make, and the paths of the files that keep their local edits. It compares three versions of
+// each file: the machine's, the bundle's, and the last installed one, whose digest is in the receipt. A file is edited if the
+// machine's version differs from the last installed one, and updated if the bundle's does.
 func (in Installer) compare(b Bundle, last receipt) (changes []change, kept []string, _ error) {
 	for _, name := range namesToCompare(b, last) {
 		old, err := os.ReadFile(in.path(name))
@@ -87,6 +89,8 @@ func (in Installer) listPaths(changes []change, matches func(change) bool) strin
 	return strings.Join(paths, ", ")
 }
 
+// checkConflicts returns an error if the changes would undo a local edit, or if the bundle is outdated. --overwrite allows
+// both. At a machine's first bundle, only --take-over may replace an existing configuration.
 func (in Installer) checkConflicts(b Bundle, last receipt, changes []change) error {
 	conflicts := in.listPaths(changes, func(c change) bool { return c.edited && !c.mayKeep() })
 	switch {
@@ -154,7 +158,8 @@ func (in Installer) write(c change, result *Result) error {
 
 // remove deletes an extra file that the bundle no longer has.
 func (in Installer) remove(s *server, name string, result *Result) error {
-	if name == s.environmentFile() { // needsRestart can't see the age of a missing file
+	// needsRestart judges by modification times, and a deleted file has none. Touch the config file instead.
+	if name == s.environmentFile() {
 		if err := os.Chtimes(in.path(s.configFile()), time.Time{}, time.Now()); err != nil {
 			return err
 		}

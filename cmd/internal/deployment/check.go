@@ -84,7 +84,8 @@ func removeAtExit(dir string) (remove func()) {
 	}
 }
 
-// serverError returns the error at the end of a server's log.
+// serverError extracts the error from a server's stderr. After its log, a server prints "shardstream COMMAND: ERROR", which for
+// a usage error ends with a pointer to --help.
 func serverError(stderr string, exit error) error {
 	_, last, found := strings.Cut("\n"+stderr, "\nshardstream")
 	if !found {
@@ -95,7 +96,9 @@ func serverError(stderr string, exit error) error {
 	return errors.New(strings.TrimSpace(last))
 }
 
-// stage is a preview on disk, for one service.
+// stage is a preview on disk, for one service: a temporary copy of ConfigDir with the changes applied. Unchanged entries are
+// mostly links to the real ones. Paths below ConfigDir in files, arguments and environment variables are redirected to the
+// copy.
 type stage struct {
 	preview
 	dir     string

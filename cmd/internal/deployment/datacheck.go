@@ -11,7 +11,9 @@ import (
 
 // These checks keep a loop of "cluster install --restart" from moving one broker after another to an empty directory or an old copy.
 
-// checkProcesses detects a server that was started by an earlier version of its unit, and would not get its data or keys back.
+// checkProcesses detects a running server that was started by an earlier version of its unit, and would not get its data or
+// keys back after a restart. A unit that runs another program, such as a wrapper script, hides both, which counts as a loss
+// too.
 func (in Installer) checkProcesses(servers []*server, warnings *Warnings) error {
 	var losses []loss.Loss
 	for _, s := range servers {
@@ -50,7 +52,8 @@ func (in Installer) checkRestartingBroker(broker *server, warnings *Warnings) er
 	return nil
 }
 
-// checkUnitLeadsTo returns an error unless the packaged unit's data directory has a lock file, and the broker may write there.
+// checkUnitLeadsTo returns an error unless the packaged unit's data directory has the lock file that the running broker holds,
+// and the unit lets the broker write there.
 func (in Installer) checkUnitLeadsTo(lock *DataLock, broker *server) error {
 	if !lock.isSameFile(statDataLock(filepath.Join(in.Root, defaultDataDir, dataLockName))) {
 		return fmt.Errorf("the running broker does not use %s", defaultDataDir)

@@ -59,8 +59,11 @@ func checkDataDirName(dir string) error {
 	return nil
 }
 
-// planDataDir reports whether to link the broker to dir. A broker that has run may have data even if none is visible, because its
-// disk may be unmounted.
+// planDataDir reports whether to make defaultDataDir a link to dir, the setting data-dir. That is possible only while
+// defaultDataDir is empty, is not a link yet, and the broker is stopped. Then there are two cases:
+//   - dir has a broker's data, for example a restored disk. Using it needs --take-over.
+//   - dir is new, and the broker has never run. A broker that has run may have data even if none is visible, because its disk
+//     may be unmounted, so it only gets a warning.
 func (in Installer) planDataDir(dir string, broker *server, hasRun bool, warnings *Warnings) (link bool, _ error) {
 	current, wanted := filepath.Join(in.Root, defaultDataDir), filepath.Join(in.Root, dir)
 	target, _ := os.Readlink(current)
@@ -117,7 +120,8 @@ func (in Installer) checkNewDataDir(dir string, broker Account) error {
 	return nil
 }
 
-// mayBeUnmounted reports whether a later mount could hide dir. An operator who has given dir to the broker means that directory.
+// mayBeUnmounted reports whether dir is on the root file system, where a later mount of the data disk would hide the records.
+// If the broker's user already owns dir, the operator has chosen that place on purpose.
 func (in Installer) mayBeUnmounted(dir string, broker Account) bool {
 	var info syscall.Stat_t
 	if syscall.Stat(filepath.Join(in.Root, dir), &info) != nil {
@@ -131,7 +135,8 @@ func (in Installer) isOnRootFileSystem(dir string) bool {
 	return syscall.Stat(in.Root, &root) == nil && syscall.Stat(filepath.Join(in.Root, dir), &info) == nil && root.Dev == info.Dev
 }
 
-// linkDataDir creates the link last, so that the next run repeats all steps after an interruption.
+// linkDataDir creates dir, lets the broker's unit write there, and makes defaultDataDir a link to it. It creates the link last,
+// so that the next run repeats all steps after an interruption.
 func (in Installer) linkDataDir(ctx context.Context, dir string, broker Account, result *Result) error {
 	target, link := filepath.Join(in.Root, dir), filepath.Join(in.Root, defaultDataDir)
 	for _, dir := range []string{filepath.Dir(link), target} {

@@ -248,8 +248,8 @@ func (d *Directory) readInputs(checkSyntax func([]byte) error) (in inputs, _ err
 	return in, in.ca.CheckStep(holders) // bundles from a half-done rotation step would lock machines out
 }
 
-// checkRestrictions returns an error if the gateways would take the credentials file for a cut-off one. It compares the file with that
-// of the previous bundles, if one of them can be read.
+// checkRestrictions returns an error if the gateways would refuse the credentials file as truncated, because it has lost
+// restrictions. It compares the file with that of the previous bundles, if one of them can be read.
 func (d *Directory) checkRestrictions(keys *credentials.Set) error {
 	for _, m := range d.Machines {
 		archive, err := os.ReadFile(d.BundlePath(m))

@@ -12,10 +12,14 @@ import (
 )
 
 var (
+	// typedAssignment matches a line as an operator may write it, also in a shell's syntax.
 	typedAssignment = lazy.Regexp(`^(?:export\s+)?([A-Za-z_]\w*)\s*=\s*(.*)$`)
 	// typedValue matches the values that mean the same to systemd and to a shell, and a comment after them.
 	typedValue = lazy.Regexp(`^('[^']*'|"(?:[^"\\$]|\\.)*"|[^\s\pZ'"“”‘’\\$#][^\s\pZ'"\\$]*|)(?:\s+#.*)?$`)
 
+	// systemdAssignment matches an assignment as systemd reads it. Its groups are the name, and the value in single quotes, in
+	// double quotes, or without quotes. plainEscape and quotedEscape match the backslash escapes in an unquoted and in a
+	// double-quoted value.
 	systemdAssignment = lazy.Regexp(`(?m)^[ \t]*([A-Za-z_]\w*)[ \t]*=[ \t]*(?:'([^']*)'|"((?s:[^"\\]|\\.)*)"|((?s:[^\n\\]|\\.)*))`)
 	plainEscape       = lazy.Regexp(`\\(?:\n|(.))`)
 	quotedEscape      = lazy.Regexp("\\\\(?:\n|([\"\\\\$`]))")

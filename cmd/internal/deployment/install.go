@@ -220,7 +220,9 @@ func warnOfAccountChange(config change, warnings *Warnings) {
 	}
 }
 
-// writeFiles returns the new receipt, which still lists the files that activate must remove.
+// writeFiles writes the changed files. It first saves a receipt with their digests as pending, so that after an interruption
+// the next run does not take a newly written file for a local edit. It returns the new receipt, which still lists the files
+// that activate must remove.
 func (in Installer) writeFiles(b Bundle, last receipt, keys map[string]keyRecord, changes []change, result *Result) (receipt, error) {
 	next := receipt{Manifest: b.Manifest, Files: last.Files, Pending: make(map[string]string), Keys: keys, Started: last.Started}
 	for name, content := range b.Files {
@@ -259,6 +261,7 @@ func (in Installer) writeFiles(b Bundle, last receipt, keys map[string]keyRecord
 
 // activate starts or restarts a server, or reports why it does not. It also removes the server's obsolete files.
 func (in Installer) activate(ctx context.Context, s *server, b Bundle, r *receipt, result *Result) error {
+	// An obsolete environment file must go before the restart, or the new process would read it. The other files go afterwards.
 	if err := in.removeObsolete(s, s.environmentFile(), b, r, result); err != nil {
 		return err
 	}
@@ -272,7 +275,9 @@ func (in Installer) activate(ctx context.Context, s *server, b Bundle, r *receip
 		}
 		result.Started = append(result.Started, s.unitName())
 	}
-	// Only the operator starts a broker that has exited, because nothing shows whether its directory is the one that it has had.
+	// A gateway that has exited for a wrong setting gets another try with the new files. Only the operator starts such a
+	// broker, because without a process nothing shows whether the unit still leads to the data directory that the broker has
+	// had.
 	startsAgain := s.WrongSetting && !s.Disabled && s.service == gatewayService
 	switch {
 	case r.Started && in.Restart && (s.Running || startsAgain):

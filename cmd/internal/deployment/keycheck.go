@@ -6,6 +6,11 @@ import (
 	"shardstream/internal/loss"
 )
 
+// Encrypted records become unreadable if a gateway loses a master key. A key can vanish from a keyring, and a setting can
+// switch to another key source (a keyring or a key service). So the receipt keeps a history for each server: every source that
+// it may have used, with digests of the keys that were seen there. An installation stops unless the source that the server will
+// use next has all keys of that history, or the operator accepts the loss.
+
 // keyRecord is what a receipt remembers of one server's encryption keys.
 type keyRecord struct {
 	History keyHistory `json:"history"`
@@ -15,13 +20,15 @@ type keyRecord struct {
 
 // checkKeys detects that a server would run without keys that it has had, and returns the new records by role.
 func (in Installer) checkKeys(servers []*server, last receipt, changes []change, warnings *Warnings) (map[string]keyRecord, error) {
-	var problems []string // must be complete, because one name accepts all of them
+	var problems []string // must be complete, because --accept-loss keys accepts all of them at once
 	dropped := in.listPaths(changes, func(c change) bool { return c.losesKeys })
 	if dropped != "" && !in.accepts(lostKeys) { // otherwise writeFiles warns
 		problems = append(problems, "the bundle lacks encryption keys of "+dropped)
 	}
 	records := make(map[string]keyRecord)
-	var inherited keyHistory // of a gateway that the broker no longer contains
+	// A broker can run a gateway in its own process. If it does not after the changes, the separate gateway, which comes later
+	// in servers, inherits its history.
+	var inherited keyHistory
 	for _, s := range servers {
 		finder := keyFinder{root: in.Root, server: s}
 		next := finder.sourceOfUnit(changes)
@@ -51,8 +58,10 @@ func (in Installer) checkKeys(servers []*server, last receipt, changes []change,
 	return records, nil
 }
 
-// updateHistory returns the last history with the previous source, and with the keys that its keyrings have before the changes.
-// It omits those of the next keyring if that file stays as it is.
+// updateHistory returns the last history, extended by the source that the server has used since, and by the keys that its
+// keyrings have before the changes. It skips the keyring that the server will use next if that file stays as it is, because the
+// installation can't lose any of those keys. If the server leaves a keyring that is unreadable, the history gets unknownKeys
+// for it.
 func (f keyFinder) updateHistory(last keyRecord, next keySource, changes []change) keyHistory {
 	history := keyHistory{}
 	history.addAll(last.History)
@@ -69,8 +78,9 @@ func (f keyFinder) updateHistory(last keyRecord, next keySource, changes []chang
 	return history
 }
 
-// previousSource returns the source that the server may have used since the last installation. It asks each process only once,
-// because an installation changes the config file, which then no longer fits the process's variables.
+// previousSource returns the source that the server may have used since the last installation. It derives a running process's
+// source only at the first installation that sees this process. A later one would combine the process's old environment with a
+// config file that the process has never read, and could find a source that was never in use.
 func (f keyFinder) previousSource(last keyRecord) keySource {
 	switch {
 	case f.server.process.Server == nil:

@@ -31,13 +31,15 @@ func (s keySource) serviceKeys() keySet {
 	return keySet{s.service: true}
 }
 
-// keyFinder finds one server's key sources and their keys. Its methods describe the machine after some changes, which may be nil.
+// keyFinder finds one server's key sources and their keys. Its methods describe the machine as it would be after the given
+// changes, or as it is now if changes is nil.
 type keyFinder struct {
 	root   string // the machine's root directory
 	server *server
 }
 
-// sourceOfProcess needs a process with a server. It assumes that the config file is still the one that the server has read.
+// sourceOfProcess returns the source of the running server, whose Process.Server must be set. It assumes that the config file
+// is still the one that the server has read.
 func (f keyFinder) sourceOfProcess() keySource { return f.sourceOf(*f.server.process.Server, nil) }
 
 // sourceOfUnit returns the source that the server would use after a restart.

@@ -14,7 +14,8 @@ import (
 	"shardstream/internal/mtls/authority"
 )
 
-// minMachines also keeps a command that should add one machine from creating a second cluster in the wrong directory.
+// minMachines is the smallest cluster that keeps its quorum when a machine fails. The limit also keeps a command that should
+// add one machine from creating a second cluster in the wrong directory.
 const minMachines = 3
 
 // Machine runs one broker and one gateway.
@@ -68,9 +69,11 @@ func (p *Plan) Change(add, remove, tlsHosts []string) error {
 			return fmt.Errorf("--remove %s: the cluster has no such machine", word)
 		}
 	}
+	// localhost must be the only machine, both before and after the change.
 	if all := slices.Concat(before, p.Machines); slices.ContainsFunc(all, Machine.isLocal) && len(slices.Compact(all)) > 1 {
 		return errors.New("other machines can't reach localhost, so a rehearsal needs its own --dir, and no other host")
 	}
+	// A whole cluster's worth of hosts, none of them known, probably means a second cluster and a forgotten --dir.
 	isNamed := func(m Machine) bool { return named[m.NodeID()] }
 	if len(before) > 0 && len(add) >= minMachines && !slices.ContainsFunc(before, isNamed) {
 		return fmt.Errorf("the directory already has a cluster with other hosts: for a second cluster, name another directory with --dir; "+

@@ -55,8 +55,9 @@ func (in Installer) needsRestart(ctx context.Context, s *server, b Bundle) (bool
 	return process.BinaryReplaced || slices.ContainsFunc(files, isNewer), nil
 }
 
-// createDropInDirs lets needsRestart see a deleted drop-in file in the time of its directory. "systemctl revert" deletes the
-// whole directory, so a new directory gets the latest time at which that can have happened.
+// createDropInDirs creates each unit's directory for drop-in files, so that needsRestart can notice a deleted drop-in file by
+// the directory's modification time. A missing directory may have been deleted by "systemctl revert". So the new one gets the
+// time of its parent, which is the latest time at which that can have happened.
 func (in Installer) createDropInDirs() error {
 	parent, err := os.Stat(filepath.Join(in.Root, localUnitsDir))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -78,8 +79,9 @@ func (in Installer) createDropInDirs() error {
 	return nil
 }
 
-// restart restarts a server if it needs that. It waits for readiness in any case, so that a repeated loop does not pass a
-// machine whose restart has failed.
+// restart restarts a server if a restart is pending, or if the server has exited for a wrong setting. It waits for readiness
+// even without a restart, so that an operator's loop over all machines, when run again, stops at a machine whose restart has
+// failed.
 func (in Installer) restart(ctx context.Context, s *server, pending bool, result *Result) error {
 	if pending && s.service == brokerService {
 		if err := in.awaitRestartCheck(ctx, s); err != nil {
@@ -104,7 +106,8 @@ func (in Installer) restart(ctx context.Context, s *server, pending bool, result
 	return nil
 }
 
-// checkReady also looks at the process, because a server keeps exiting while another program responds on its admin port.
+// checkReady returns an error unless the server is ready, and its process has outlived its startup. The admin port alone could
+// mislead: another program may respond there, while the server keeps exiting.
 func (in Installer) checkReady(ctx context.Context, s *server) error {
 	if err := s.probe(ctx, s.readyPath, probeTimeout); err != nil {
 		return err
@@ -116,6 +119,7 @@ func (in Installer) checkReady(ctx context.Context, s *server) error {
 	return err
 }
 
+// awaitRestartCheck waits until the broker reports that the cluster can do without it during a restart.
 func (in Installer) awaitRestartCheck(ctx context.Context, s *server) error {
 	if s.report.AdminAddress == "" {
 		return errors.New("the restart check needs the admin port, which http-listen turns off")

@@ -8,8 +8,9 @@ import (
 	"shardstream/internal/loss"
 )
 
-// checkRotation detects a bundle that skips a step of a CA rotation. The other brokers probably have the same step as this
-// one, so its old and new files must accept each other's certificates. Each step changes both files.
+// checkRotation detects a bundle that skips a step of a CA rotation. The other brokers probably still have the same step as
+// this broker. So the old CA file must accept the new certificate, and the new CA file the old certificate. Each step changes
+// both files, so there is nothing to check if either is unchanged.
 func (in Installer) checkRotation(changes []change) error {
 	find := func(name string) change {
 		if i := slices.IndexFunc(changes, func(c change) bool { return c.name == name }); i >= 0 {

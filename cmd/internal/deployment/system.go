@@ -45,7 +45,8 @@ type Systemd struct{}
 const (
 	lookupTimeout    = 30 * time.Second
 	systemctlTimeout = 3 * time.Minute // a start waits for network-online.target
-	// startupWatch is how long a new server must stay up. It can't become ready before the other machines have their bundles.
+	// startupWatch is how long a new server must stay up to count as started. Start can't wait for readiness instead, because
+	// the first server of a cluster is not ready before the other machines have their bundles.
 	startupWatch = 2 * time.Second
 )
 
@@ -101,6 +102,8 @@ func (Systemd) Unit(ctx context.Context, s service) (Unit, error) {
 		return Unit{}, err
 	}
 	shared, err := systemctl(ctx, "show-environment")
+	// All units inherit the manager's variables. systemctl prints some values as $'...', which parseEnvironment reads without
+	// the $.
 	u.Environment = append(parseEnvironment(strings.ReplaceAll(shared, "=$'", "='")), u.Environment...)
 	return u, err
 }

@@ -29,8 +29,10 @@ var unsupportedSettings = []string{
 }
 
 var (
+	// execArguments finds the program and its arguments in the property ExecStart, as in "{ ... argv[]=PROGRAM ARGS ; ... }".
 	execArguments = lazy.Regexp(`argv\[\]=(\S+) (.*?) ; `)
-	listEntry     = lazy.Regexp(`"((?:[^"\\]|\\.)*)"|(\S+)`)
+	// listEntry matches an entry of a property's list, in double quotes or without.
+	listEntry = lazy.Regexp(`"((?:[^"\\]|\\.)*)"|(\S+)`)
 )
 
 // unitProperties is the output of "systemctl show". A property that has several lines gets them joined with spaces.
@@ -87,6 +89,7 @@ func parseUnit(s service, output string) (Unit, error) {
 				"it will use. Nothing has changed. Before you edit the unit, see %s", s.unitName(), strings.Join(changes, ", "), manualUnits)
 		}
 	}
+	// The packaged units make a server exit with status 78 for a wrong setting, through SHARDSTREAM_WRONG_SETTING_STATUS.
 	state := p["ActiveState"]
 	u := Unit{
 		Running:      state != "inactive" && state != "failed",
@@ -96,6 +99,7 @@ func parseUnit(s service, output string) (Unit, error) {
 		Environment:  p.list("Environment"),
 		DropIns:      p.list("DropInPaths"),
 	}
+	// This setting makes the whole file system read-only, with these exceptions. A path can have the prefixes - and +.
 	if p["ProtectSystem"] == "strict" {
 		u.Writable = []string{"/tmp", "/var/tmp", "/dev/shm"}
 		for _, dir := range p.list("ReadWritePaths") {

@@ -22,7 +22,8 @@ type scratch struct {
 
 var scratches = sync.Pool{New: func() any { return new(scratch) }}
 
-// Put decodes a put, hashes its partition keys and reports success.
+// Put decodes a put, hashes its partition keys and reports success. It uses neither the hashes nor the data: it only spends the
+// CPU time that any gateway needs for them.
 func Put(w http.ResponseWriter, r *http.Request) {
 	op := strings.TrimPrefix(r.Header.Get("X-Amz-Target"), "Kinesis_20131202.")
 	s := scratches.Get().(*scratch)

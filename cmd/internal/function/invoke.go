@@ -107,8 +107,8 @@ func (r *Runner) Serve(ctx context.Context, l net.Listener, ready func()) error 
 	return nil
 }
 
-// invoke passes an event to a free process, and answers with its result. A status other than 200
-// means that no handler has seen the event (E5).
+// invoke passes an event to a free process, and responds with its result. A status other than 200 means that no handler has
+// seen the event. Event source mappings rely on that, and do not count such a call as an attempt (E5).
 func (r *Runner) invoke(serving context.Context, w http.ResponseWriter, req *http.Request) {
 	if kind := req.Header.Get("X-Amz-Invocation-Type"); kind != "" && kind != "RequestResponse" {
 		refuse(w, http.StatusBadRequest, "InvalidParameterValueException", "Only the invocation type RequestResponse is supported.")

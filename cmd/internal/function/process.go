@@ -126,6 +126,10 @@ func (r *Runner) run(ctx context.Context, p *process, ready func()) error {
 const needsClient = "the command must run a runtime client of Lambda, as in 'python3 -m awslambdaric app.handler'"
 
 // feed passes calls to a process until the process fails, or until ctx has ended and no call runs.
+//
+// The process is in one of three states. It waits for an event (asking is set), and only then takes a call. It runs a call
+// (p.current is set), and only then ignores ctx. Otherwise it is starting or between two calls, and must ask before the limit
+// expires. A nil channel disables the cases that do not apply in a state.
 func (r *Runner) feed(ctx context.Context, p *process, ready func()) error {
 	limit := time.NewTimer(r.StartTimeout) // runs unless the process waits for an event
 	defer limit.Stop()

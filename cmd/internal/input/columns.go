@@ -30,6 +30,7 @@ func (f *file) newColumns(at LineRange, names []string, separator rune) (*column
 		name = strings.TrimSpace(name)
 		base := cmp.Or(name, fmt.Sprintf("column_%d", i+1))
 		field := base
+		// A generated name must not equal the real name of any column, even of a later one.
 		isTaken := func(field string) bool { return taken[field] || (field != name && len(findColumn(names, field)) > 0) }
 		for n := 2; isTaken(field); n++ {
 			field = fmt.Sprintf("%s_%d", base, n)
@@ -128,6 +129,8 @@ type notation struct {
 }
 
 var (
+	// Both patterns allow groups of three digits, separated by the other mark, an apostrophe or a space. The second also allows
+	// the Indian groups of two, as in 12,34,567.
 	decimalComma = &notation{"--decimal-comma", ',', regexp.MustCompile(`^[-+]?(\d+|[1-9]\d{0,2}([.'’\p{Zs}]\d{3})+)(,\d+)?$`)}
 	decimalPoint = &notation{"--decimal-point", '.', regexp.MustCompile(`^[-+]?(\d+|[1-9]\d{0,2}(,\d\d)*([,'’\p{Zs}]\d{3})+)(\.\d+)?$`)}
 )

@@ -139,6 +139,7 @@ func (rows rowReader) next(limit int) (r row) {
 	}
 	r.LineRange, r.afterGap = s.from(s.firstLine), s.firstLine > previous+1
 	switch _, isSyntax := errors.AsType[*csv.ParseError](r.err); {
+	// The row is too long. Skip the rest of its line, so that reading can continue with the next.
 	case s.budget < 0:
 		s.finishLine()
 		r.cells, r.err = nil, errLong

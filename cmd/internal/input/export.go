@@ -74,7 +74,8 @@ func decodeBase64(field string, value []byte) ([]byte, error) {
 
 // isExported reports whether a JSON object is an envelope.
 func isExported(object []byte) bool {
-	// This is the end of "arrival". A search for a rare letter is far cheaper than parsing.
+	// Every envelope has the field "arrival". Searching for its end, which begins with a rare letter, is far cheaper than
+	// parsing.
 	if !bytes.Contains(object, []byte(`val"`)) || !jsonscan.Valid(object) {
 		return false
 	}
@@ -93,6 +94,8 @@ func (f *file) acceptExported(at LineRange, object []byte) error {
 	if !selected {
 		return err
 	}
+	// An aggregate is a record in which the Kinesis Producer Library (KPL) packs several user records. The KPL has sent these
+	// user records again, so this copy would duplicate them.
 	if e.isResent {
 		f.LeftOut.Add(1)
 		f.warn(at, "left out aggregates that the KPL has sent again after a reshard")

@@ -40,7 +40,9 @@ func (f *file) findLayout(separators string) (best layout) {
 	return best
 }
 
-// chooseLayout returns the layout with the fewest titles and misfits. It is ambiguous unless no other has as few of both.
+// chooseLayout returns the best of the layouts for the separators. It prefers, in this order, those that have the key's column,
+// that have several columns, and in which most rows fit the header. Of the rest, it takes the one with the fewest titles and
+// misfits together. The result is ambiguous if another layout is equally good, or has fewer of either.
 func (f *file) chooseLayout(sample []byte, separators string) layout {
 	var layouts []layout
 	for _, separator := range separators {
@@ -113,7 +115,8 @@ func (f *file) hasKeyColumn(r row) bool {
 	return f.Keys.Column != "" && len(findColumn(r.cells, f.Keys.Column)) > 0
 }
 
-// headerIndex returns the first row that is as wide as most rows below it. It prefers a row that names the key's column.
+// headerIndex returns the index of the probable header. A row is wide if fewer than half of the rows below it are wider. The
+// header is the first wide row that names the key's column, or else the first row that names it, or else the first wide row.
 func (f *file) headerIndex(rows []row) int {
 	if f.Table.HasNoTitle {
 		return 0
@@ -134,7 +137,10 @@ func (f *file) headerIndex(rows []row) int {
 	return slices.Concat(named, wide)[0] // the last row is always wide
 }
 
-// checkTitles fails unless the rows above rows[header] are certainly no part of the table.
+// checkTitles fails unless the rows above rows[header] are certainly no part of the table. Such a row counts as a title if the
+// header has no number and has rows below it, and if the row stands out: an empty row separates it from the header, or it is
+// clearly shorter and the table's first row has a number. A header with the key's column needs less proof: only a row after the
+// first that is as wide as the header, with no empty row between them, is in doubt.
 func (f *file) checkTitles(rows []row, header int) error {
 	h, below := rows[header], rows[header+1:]
 	for i, r := range rows[:header] {
@@ -163,7 +169,8 @@ func (f *file) checkHeader(h row, below []row) error {
 	for i := range len(below) - 1 {
 		r, isAboveNumber := below[i], below[i+1].hasNumber()
 		mayFollowTitle := i == 0 && len(h.cells) <= maxTitleCells && filledWidth(r.cells) == len(h.cells)
-		// A row without numbers can be the real header. It takes two of these three signs to suspect that.
+		// A row r without numbers can be the real header. There are three signs: it follows an empty row, the next row has a
+		// number, or it directly follows an h that is short enough for a title. It takes two of them to suspect r.
 		hasTwoSigns := (r.afterGap && isAboveNumber) || (mayFollowTitle && (r.afterGap || isAboveNumber))
 		if !r.hasNumber() && hasTwoSigns {
 			return ambiguousTitle(h, r)

@@ -3,6 +3,9 @@
 // It reads plain lines, JSON, CSV and exports, in the format that the user states. A bad line becomes a Record with an
 // error, and reading continues after it. Reading stops with an error if a file is ambiguous, or if the start of the next
 // record is unknown. Only empty rows and the title above a CSV header are skipped.
+//
+// An export is the JSON output of the commands tail and search. A salvage file is the export that "cluster salvage" writes,
+// which can have records of several streams.
 package input
 
 import (
@@ -89,6 +92,7 @@ func (r *Reader) Check() error {
 		if name == "-" || isPipe {
 			continue // a pipe can be read only once
 		}
+		// Stop after the first record, unless the records name their stream, as those of a salvage file do.
 		if err := trial.readFile(name, func(Record) bool { return trial.firstStream != "" }); err != nil && err != errStop {
 			return err
 		}

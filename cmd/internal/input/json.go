@@ -102,6 +102,8 @@ func (f *file) decodeValue() error {
 		err = syntaxError{fmt.Errorf("%.40q is neither an object nor an array, nor a value on a line of its own", bytes.TrimSpace(rest))}
 	}
 	if err == nil {
+		// Give back what the decoder has read ahead. It is part of the current chunk, because a source returns one chunk at a
+		// time.
 		f.used -= len(decoder.UnreadBuffer())
 	}
 	return err
@@ -155,8 +157,9 @@ func (f *file) acceptValue(at LineRange, value []byte) error {
 	return f.accept(at, bytes.Clone(value), nil)
 }
 
-// skipBadValue reports a syntax error in the top-level value that starts at a line. Reading continues only among JSON
-// lines. Elsewhere, the following lines could be pieces of the bad value.
+// skipBadValue reports a syntax error in the top-level value that starts at a line. amongLines means that the previous value
+// had a line of its own, as in JSON Lines. Only then does reading continue, because elsewhere the following lines could be
+// pieces of the bad value.
 func (f *file) skipBadValue(line int64, cause error, amongLines bool) error {
 	switch {
 	case errors.Is(cause, errLong):
@@ -171,6 +174,7 @@ func (f *file) skipBadValue(line int64, cause error, amongLines bool) error {
 		return f.failure()
 	case amongLines && f.line == line:
 		f.finishLine()
+	// The decoder has noticed only in the next line that the value was cut off. That line starts an object, so read it again.
 	case amongLines && f.line == line+1 && f.startsLine && jsonscan.IsObject(f.chunk):
 		f.used, cause = 0, errors.New("not JSON: the line ends in the middle of a value")
 	default:

@@ -61,6 +61,7 @@ func (f *file) key(data, cell []byte) (string, error) {
 		}
 	case k.Regexp != nil:
 		if m := k.Regexp.FindSubmatch(data); m != nil {
+			// The key is the first group, or the whole match if the pattern has no group.
 			key = m[min(1, len(m)-1)]
 		}
 		if len(key) == 0 {
@@ -140,6 +141,9 @@ func (k *Keys) field(line []byte) ([]byte, error) {
 	n := 0
 	for field := range fields {
 		n++
+		// A field with an unmatched quote at its start or end is a piece of a quoted value that the split has cut. The key must
+		// not be such a piece. With a separator, the line looks like CSV: then the key must not be quoted at all, and no
+		// earlier quoted value may be cut, because that shifts the fields.
 		startsQuote := bytes.HasPrefix(bytes.TrimLeft(field, " "), []byte(`"`))
 		isPiece := bytes.Count(field, []byte(`"`))%2 == 1 && (startsQuote || bytes.HasSuffix(field, []byte(`"`)))
 		switch {

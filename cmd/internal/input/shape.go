@@ -7,6 +7,8 @@ import (
 	"shardstream/internal/lazy"
 )
 
+// This file helps checkHeader to notice a CSV file without a header, whose first row looks like the rows below it.
+
 var (
 	emailAddress = lazy.Regexp(`^[^@\s]+@[^@\s]+\.\pL+$`)
 	location     = lazy.Regexp(`^(\w+://|/\w)\S*$`)
@@ -49,7 +51,8 @@ func shapeOf(cell string) shape {
 	return shape{word, cell}
 }
 
-// resembles reports whether a row looks like the rows below it, because a cell has the shape of others in its column.
+// resembles reports whether a row looks like the rows below it, because a cell has the shape of others in its column. Without
+// rows below it, the row counts as data if a cell is a truth value, an email address, a link or an id.
 func (r row) resembles(below []row) bool {
 	// Joined files repeat their header.
 	below = slices.DeleteFunc(slices.Clone(below), func(b row) bool { return slices.Equal(b.cells, r.cells) })
@@ -70,7 +73,7 @@ func (r row) resembles(below []row) bool {
 	return false
 }
 
-// hasNumber reports whether a cell is a number or a date, which few columns are called.
+// hasNumber reports whether a cell is a number or a date. Columns rarely have such names, so that is a sign of data.
 func (r row) hasNumber() bool {
 	return slices.ContainsFunc(r.cells, func(cell string) bool {
 		return strings.ContainsAny(cell, "0123456789") && strings.Trim(cell, "0123456789+-.,:/ ") == ""

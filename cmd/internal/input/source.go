@@ -40,7 +40,8 @@ type source struct {
 
 func newSource(name string, in io.Reader) *source {
 	s := &source{name: name, in: bufio.NewReaderSize(in, bufferSize), endsLine: true}
-	// The decoder waits for three bytes, which would hold back a short first line of a pipe. No mark starts with ASCII.
+	// values.Text decodes the input by its byte order mark. It waits for three bytes, which would hold back a short first line
+	// of a pipe, so skip it if the first byte is ASCII. The marks of UTF-16 begin with 0xfe or 0xff.
 	if start, _ := s.peek(func(b []byte) bool { return len(b) > 0 }); len(start) > 0 && start[0] >= utf8.RuneSelf {
 		s.in, s.isConverted = bufio.NewReaderSize(values.Text(s.in), bufferSize), start[0] >= 0xfe
 	}
@@ -52,7 +53,8 @@ func newSource(name string, in io.Reader) *source {
 func (s *source) peek(enough func([]byte) bool) (b []byte, isFinal bool) {
 	for b, _ = s.in.Peek(s.in.Buffered()); !enough(b); b, _ = s.in.Peek(s.in.Buffered()) {
 		b, err := s.in.Peek(len(b) + 1)
-		if err != nil && err != bufio.ErrBufferFull { // a terminal reports its end only once
+		// A terminal reports its end only once, and Peek has consumed that report. Replay the buffered bytes and the error.
+		if err != nil && err != bufio.ErrBufferFull {
 			s.in = bufio.NewReaderSize(io.MultiReader(bytes.NewReader(b), endedReader{err}), bufferSize)
 		}
 		if err != nil {

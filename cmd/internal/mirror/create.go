@@ -12,7 +12,7 @@ import (
 	"shardstream/internal/text"
 )
 
-// A mirror is a read-only copy of a stream in another cluster, its source. Help explains replacing, which a failback needs.
+// This file has `mirror create` for one mirror. With --all or --with-settings, the command continues in create_all.go.
 
 type createCmd struct {
 	mirrorOrAllFlags

@@ -47,7 +47,8 @@ type plannedMirror struct {
 var errNameTaken = errors.New("this cluster has a stream of that name, which is no mirror of it. " +
 	"If your clients now use the source, fence the stream and add --replace")
 
-// createAll is `mirror create` with --all or --with-settings. A stream that fails does not stop the others.
+// createAll is `mirror create` with --all or --with-settings. It plans each stream without changing it, has the user accept the
+// losses of the whole plan, creates the mirrors, and then copies their settings. A stream that fails does not stop the others.
 func (c *createCmd) createAll(e *cli.Env, settings mirrorcheck.Request) error {
 	client, err := c.Gateway(e.Ctx)
 	if err != nil {

@@ -116,7 +116,10 @@ func (c *promoteCmd) awaitComparisons(e *cli.Env, client *kinesis.Client, mirror
 	for _, m := range mirrors {
 		if isOld(m) {
 			what := "the latest changes of consumers, because the comparison with the source has not finished in time"
-			onlyCopyIsLate := *m.ComparedMs >= sinceMs[m.Stream] // as with a long poll interval; other rows judge its age
+			// If the comparison is current, only the copy of a consumer's position is late, as with a long poll interval, and
+			// other rows judge its age. A late comparison counts as a loss, but only for a mirror that covers its role, and
+			// only if --timeout has not shortened the wait.
+			onlyCopyIsLate := *m.ComparedMs >= sinceMs[m.Stream]
 			unverified := !onlyCopyIsLate && m.CoversRole && c.Timeout >= comparisonTimeout
 			rows = append(rows, drillRow{m.Stream, mirrorcheck.Risk{Effect: mirrorcheck.RiskUnknown, What: what, Routine: true, Unverified: unverified}})
 		}

@@ -1,6 +1,18 @@
 // Package mirror has the commands that create, inspect and promote mirrors.
 //
 // They check flags and print results. Package api makes their calls to a gateway.
+//
+// A mirror is a read-only copy of a stream at another site, its source. These terms recur:
+//   - A role is an entry of the gateway's --delivery-roles, with a source site's address and credentials. Its coverage says
+//     which of that site's streams have no mirror.
+//   - A lease table has the checkpoints of an application. A mirror copies it, until a release makes the copy writable.
+//   - A standby is a queue, channel or mapping of the mirror that follows its counterpart at the source, and starts at the
+//     promotion.
+//   - A promotion makes a mirror an ordinary stream. A planned one waits for a fenced source, which rejects puts. A forced one
+//     gives up a source that is lost. The drill is a dry run of a forced promotion.
+//   - A replacement turns a fenced stream into a mirror, for a failback. It discards the records that the source lacks: the
+//     older ones, from before the source's oldest record, and the diverged ones, which the source has never had.
+//   - A loss is a harmful side effect, which the user must accept by its name with --accept-loss (package loss).
 package mirror
 
 import (
@@ -66,8 +78,8 @@ func (f *mirrorWaitFlags) find(e *cli.Env, nameOrARN string) (m api.Mirror, err 
 	return m, err
 }
 
-// await runs a call that waits for a mirror, and shows why it waits. An interrupted wait fails, so that a script does not
-// move its clients too early. unfinished is the predicate for that error.
+// await runs a call that waits for a mirror, and shows why it waits. An interrupted wait fails, so that a script does not move
+// its clients too early. unfinished completes that error's "mirror NAME ...", as in "has not caught up".
 func (f *mirrorWaitFlags) await(e *cli.Env, m api.Mirror, unfinished string, call func(context.Context, api.Mirror) error) error {
 	ctx, cancel := context.WithTimeout(e.Ctx, f.Timeout)
 	defer cancel()

@@ -123,7 +123,8 @@ func (c *promoteCmd) request() mirrorcheck.Wait {
 func (c *promoteCmd) prepareOne(e *cli.Env, m api.Mirror) (mirrorcheck.Wait, error) {
 	_, err := m.Status(e.Ctx)
 	switch sdk.CallCode(err) {
-	case api.NotAMirror: // the promotion only repeats its result, or fails
+	// The stream may be promoted already. The request then only returns the earlier result, so it needs no confirmation.
+	case api.NotAMirror:
 		return c.request(), nil
 	case "AccessDeniedException": // the promotion does not need the permission to describe, and the gateway checks its losses
 		return c.request(), c.Confirm(e, fmt.Sprintf("This permanently ends the copy of mirror %s at %s", m.Name, c.Endpoint), "yes")

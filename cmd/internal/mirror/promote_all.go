@@ -115,13 +115,17 @@ func (p *sitePromotion) preparePlanned(e *cli.Env) error {
 	return p.checkAll(e, true) // a mirror that was ready early may have failed while the command waited for another
 }
 
-// checkAll reports the mirrors that can't be promoted, and fails if there is one. With wait, it waits until all are ready.
+// checkAll reports the mirrors that can't be promoted, and fails if there is one. With wait, it waits until all are ready. One
+// refusal decides the result, so refusalGrace later it cancels the checks that still wait, and does not count those as
+// failures.
 func (p *sitePromotion) checkAll(e *cli.Env, wait bool) error {
 	refused, refuse := context.WithCancel(context.Background())
 	defer refuse()
 	failures := p.eachMirror(e, p.client, p.names, promoteWidth, "checked", func(ctx context.Context, i int, m api.Mirror) error {
 		switch status := p.mirrors[i]; {
-		case p.givesUpSource(status) && len(status.PolicyLosses()) == 0: // accepting those needs more permissions
+		// A lost source leaves nothing to wait for. But the gateway must check a mirror with policy losses, because accepting
+		// those needs further permissions.
+		case p.givesUpSource(status) && len(status.PolicyLosses()) == 0:
 			return nil
 		case status.State == mirrorcheck.MirrorBroken && !p.Force:
 			return fmt.Errorf("the mirror is broken: %q. See 'shardstream mirror status %s'", status.Broken, m.Name)
@@ -135,7 +139,9 @@ func (p *sitePromotion) checkAll(e *cli.Env, wait bool) error {
 			return nil
 		case err != nil:
 			time.AfterFunc(refusalGrace, refuse)
-		case wait || p.Yes: // the producers may run until the user has confirmed
+		// Later requests continue this wait for a quiet source. A wait that began before the user's confirmation does not
+		// count, because the producers may run until then.
+		case wait || p.Yes:
 			p.sinceMs[i] = ready.SinceMs
 		}
 		return err

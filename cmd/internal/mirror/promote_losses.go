@@ -86,6 +86,7 @@ func (p *sitePromotion) reviewForced(e *cli.Env) error {
 			fenced = append(fenced, m)
 		}
 	}
+	// A source that responds and is fenced is not lost, so --force does not excuse the risks of a planned promotion.
 	if len(fenced) > 0 {
 		losses = append(losses, lossesOf(p.risks(e, p.client, fenced), mirrorcheck.Risk.AffectsPlannedPromotion)...)
 	}

@@ -29,7 +29,8 @@ func (c *createCmd) confirmPlan(e *cli.Env, client *kinesis.Client, plan []plann
 			fmt.Fprintf(e.Stderr, "note: the source has deleted its old records of %s, so it may have processed some that count as diverged\n", p.Stream)
 		}
 	}
-	if !c.DryRun { // its result lists these records
+	// A dry run lists the discarded records in its result, instead of failing because of them.
+	if !c.DryRun {
 		losses = append(losses, c.unsavedLosses(plan)...)
 	}
 	if err := checkMirrorLosses(losses, c.AcceptLoss); err != nil {
@@ -42,7 +43,8 @@ func (c *createCmd) confirmPlan(e *cli.Env, client *kinesis.Client, plan []plann
 		return nil
 	}
 
-	// Without a loss, a replacement can be undone. The command leaves a broken or differently named mirror as it is.
+	// Ask only if a loss removes records, because otherwise a replacement can be undone. The two excepted losses concern
+	// mirrors that the command leaves as they are: a broken one, and one with another name than its source.
 	removesRecords := func(l loss.Loss) bool { return l.Name != mirrorcheck.LossBroken && l.Name != mirrorcheck.LossStreams }
 	if slices.ContainsFunc(losses, removesRecords) {
 		if err := c.Confirm(e, "This changes the streams at "+c.Endpoint+", with the losses that you have accepted", "yes"); err != nil {
@@ -55,8 +57,8 @@ func (c *createCmd) confirmPlan(e *cli.Env, client *kinesis.Client, plan []plann
 	return nil
 }
 
-// unsavedLosses returns the records that a plan discards without saving them. The older records have no stable count, because
-// they become more whenever a record expires at the source.
+// unsavedLosses returns the losses for the records that a plan discards without saving them. The user accepts the diverged
+// records by their number, but the older ones by a name, because their number grows whenever a record expires at the source.
 func (c *createCmd) unsavedLosses(plan []plannedMirror) (losses []loss.Loss) {
 	var older, others uint64
 	var details []string

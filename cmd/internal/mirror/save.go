@@ -118,7 +118,8 @@ func (p *plannedMirror) save(ctx context.Context, m api.Mirror, dir string, olde
 	}()
 	m.WaitsFor("it is saving records")
 	for _, r := range p.ranges(older) {
-		p.Expired += r.Records // until they are read
+		// Count all records as expired, and subtract each one that the export still finds.
+		p.Expired += r.Records
 		add := func(line []byte) error {
 			p.Expired--
 			return w.Add(line, older)
@@ -148,7 +149,10 @@ func (c *createCmd) printSaved(w io.Writer, plan []plannedMirror) {
 	fmt.Fprintln(w, advice)
 }
 
-// accepting returns the settings for a replacement whose discards are saved or confirmed.
+// accepting returns the request for a replacement whose discarded records are saved or confirmed. The gateway refuses to
+// discard more than Discard records. WithRanges is set only with --save-diverged. The request then names the time of the fence
+// under which the records were saved, and Discard counts only the records that the source never had: the number of older ones
+// can grow.
 func (p *plannedMirror) accepting(s mirrorcheck.Request) mirrorcheck.Request {
 	s.Discard = p.Discards.Total()
 	if s.WithRanges {

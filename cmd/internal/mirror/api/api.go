@@ -1,4 +1,4 @@
-// Package api has the calls that the mirror commands make to a gateway.
+// Package api has the calls that the mirror commands make to a gateway. Package mirror defines the terms.
 package api
 
 import (
@@ -90,6 +90,7 @@ func (m Mirror) AwaitCaughtUp(ctx context.Context) (status *mirrorcheck.Mirror, 
 		if status.State == mirrorcheck.MirrorBroken {
 			return true, nil
 		}
+		// The target is the gateway's time at the first response, so the wait does not depend on this machine's clock.
 		targetMs = cmp.Or(targetMs, status.NowMs)
 		if len(status.Troubles) > 0 {
 			m.WaitsFor("it " + status.Troubles[0].What)
@@ -135,7 +136,8 @@ func (m Mirror) takeSteps(ctx context.Context, action string, in mirrorcheck.Wai
 		if err := sdk.CallConsoleWithin(ctx, mirrorTimeout, m.Client, http.MethodPost, m.route(action), in, &step); err != nil {
 			return false, err
 		}
-		in.SinceMs = step.SinceMs // the gateway keeps nothing
+		// The gateway keeps no state between the steps, so each request says when the wait began.
+		in.SinceMs = step.SinceMs
 		if !step.Done {
 			m.WaitsFor("it waits for " + step.WaitsFor)
 		}

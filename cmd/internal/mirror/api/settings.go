@@ -91,10 +91,12 @@ func settingsTitle(p definition.Pair, settings ...string) string {
 	return mirrorcheck.MirrorDifference{Kind: p.Local.Kind, Name: p.Local.Name, Settings: settings}.Title()
 }
 
-// Create is like Mirror.Create after a Load, but also copies the stream's settings, because its size limit must not wait for other mirrors.
-// It ignores their failures: CopyAll retries what has failed, and reports what is left.
+// Create is like Mirror.Create, and needs an earlier Load. It also copies the stream's own settings at once, so that its size
+// limit does not wait until all other mirrors exist. It ignores failures of that copy: CopyAll retries them, and reports what
+// is left.
 func (c *SettingsCopy) Create(ctx context.Context, settings mirrorcheck.Request) (_ *mirrorcheck.Mirror, warnings []string, _ error) {
-	// The mirror inherits the old stream's size limit, which must not delete copies if the command ends before its next step.
+	// The mirror inherits the replaced stream's size limit. If that is lower than the source's, raise it first. Otherwise it
+	// could delete copied records if the command ended right after the creation.
 	if limit := c.Sites.Source.MaxBytes(); c.Replaces && metadata.Tightens(limit, c.Sites.Local.MaxBytes()) {
 		if err := c.copySizeLimit(ctx, limit); err != nil {
 			return nil, nil, fmt.Errorf("cannot raise the size limit to that of the source: %w", err)
@@ -119,7 +121,8 @@ func (c *SettingsCopy) CopyAll(ctx context.Context) error {
 	if err := c.loadMirror(ctx); err != nil {
 		return err
 	}
-	// A mapping can refer to the id of a fan-out consumer, and a policy to that of any consumer.
+	// The order matters: a mapping can refer to the id of a fan-out consumer, and a policy to that of any consumer. After a
+	// step that has changed something, the definitions are fetched again, so that the next step sees the new ids.
 	for _, step := range []func(context.Context){c.addTables, c.registerConsumers, c.createStandbys, c.updateAll} {
 		before := len(c.Copied)
 		step(ctx)

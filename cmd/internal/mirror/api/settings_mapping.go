@@ -25,12 +25,14 @@ func (c *SettingsCopy) updateMapping(ctx context.Context, p definition.Pair) err
 		return err
 	}
 	settings := p.Source.Mapping
+	// An update sets all settings, so a failure destination that is not to be copied must keep its local value.
 	if !slices.Contains(p.Copyable(), definition.FailureDestination) {
 		settings.OnFailure = p.Local.Mapping.OnFailure
 	}
 	return mapping.Update(ctx, mappingUpdate(settings))
 }
 
+// createMapping creates the mapping as a standby, which the last argument of sdk.CreateMapping asks for.
 func (c *SettingsCopy) createMapping(ctx context.Context, r definition.Resource) error {
 	sourceARN := c.streamARN()
 	if name := r.Mapping.Consumer; name != "" {
@@ -51,7 +53,8 @@ func (c *SettingsCopy) createMapping(ctx context.Context, r definition.Resource)
 	return err
 }
 
-// mappingUpdate includes empty values, because they remove a setting.
+// mappingUpdate returns the request that sets all of a mapping's settings. It includes empty values, because they remove a
+// setting.
 func mappingUpdate(m definition.Mapping) *lambda.UpdateEventSourceMappingInput {
 	metrics := []lambdatypes.EventSourceMappingMetric{}
 	for _, name := range m.Metrics {

@@ -17,6 +17,7 @@ func init() {
 	standbyCopiers[metadata.KindQueue] = standbyCopier{create: (*SettingsCopy).createQueue, update: (*SettingsCopy).updateQueue}
 }
 
+// createQueue creates the queue as a standby, which the last argument of sdk.CreateQueue asks for.
 func (c *SettingsCopy) createQueue(ctx context.Context, r definition.Resource) error {
 	_, err := sdk.CreateQueue(ctx, c.Mirror.Client, &kinesis.CreateQueueInput{
 		QueueName: &r.Name, Tags: r.Tags, QueueAttributes: sdk.QueueAttributes(r.Queue),

@@ -70,6 +70,8 @@ func (c *SettingsCopy) startEncryption(ctx context.Context, keyID string) error 
 	return s.Encrypt(ctx, keyID)
 }
 
+// copySizeLimit sets the mirror's size limit, or removes it if limit is 0. A limit can delete records, so it must be the one
+// that the caller could preview: see NewSizeLimit.
 func (c *SettingsCopy) copySizeLimit(ctx context.Context, limit int64) error {
 	if limit != 0 && limit != c.NewSizeLimit {
 		return errors.New("the settings have changed since the command checked them")

@@ -55,7 +55,8 @@ func digestOf(line []byte) digest {
 	return digest(sum[:])
 }
 
-// Writer adds records to the exports of one stream.
+// Writer adds records to the two exports of one stream. DIR/older/STREAM.jsonl has the records from before the source's oldest
+// record, and DIR/STREAM.jsonl has the other records that the source lacks.
 type Writer struct {
 	diverged, older export
 	earlier         map[digest]struct{}
@@ -151,6 +152,8 @@ func (e *export) load(stream string, saved map[digest]struct{}) error {
 		switch {
 		case err != nil && !isLast:
 			return err
+		// An interrupted command has left a partial line. A carriage return suggests converted line ends instead, and then the
+		// line may be the whole file.
 		case !isIntact && isLast && bytes.IndexByte(line, '\r') < 0:
 			return e.file.Truncate(size)
 		case !isIntact:

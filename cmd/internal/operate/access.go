@@ -47,8 +47,8 @@ type accessCheckResult struct {
 	Warnings []string             `json:"warnings"`
 	Changes  []credentials.Change `json:"changes,omitzero"` // nil without --against
 
-	WeakSecrets []string `json:"weakSecrets,omitempty"` // not in Warnings, on which scripts may fail
-	MayTrim     []string `json:"mayTrim,omitempty"`     // keys and roles
+	WeakSecrets []string `json:"weakSecrets,omitempty"` // separate, because scripts may fail on any entry in Warnings
+	MayTrim     []string `json:"mayTrim,omitempty"`     // the keys and roles that may delete, and so trim, a stream
 }
 
 // readCredentials returns a file's content, or its mistakes.
@@ -137,7 +137,7 @@ func (r accessCheckResult) show(w io.Writer, file, policy string, policyWarnings
 	}
 }
 
-// policyCheckFlags belongs to `access check`.
+// policyCheckFlags name a resource policy that `access check` checks together with the credentials file.
 type policyCheckFlags struct {
 	Policy   string `placeholder:"FILE" env:"-" and:"policy" help:"Also check this resource policy, for example for a misspelt Deny."`
 	Resource string `placeholder:"ARN" env:"-" and:"policy" help:"The stream, consumer or queue that gets the policy."`
@@ -146,7 +146,12 @@ type policyCheckFlags struct {
 // policyOwnerForm matches the ARN of a resource that can have a policy. Its first group is the account.
 var policyOwnerForm = regexp.MustCompile(`^arn:aws[-a-z]*:kinesis:[-a-z0-9]+:(\d{12}):(stream|queue)/[\w.-]+(/consumer/[\w.-]+:\d+)?$`)
 
-// checkPolicy returns the warnings that a gateway with these keys would have about the policy, or why it would refuse the policy.
+// checkPolicy returns the warnings that a gateway with these keys would have about the policy, or why it would refuse the
+// policy.
+//
+// It looks for names that match nothing in two passes. The first pass does not know the callers, and what it finds makes a
+// gateway refuse the policy. The second pass adds the callers of the credentials file. An unknown principal is only a warning,
+// because an operator may attach a Deny before creating the key.
 func (f policyCheckFlags) checkPolicy(keys *credentials.Set) (warnings, mistakes []string, _ error) {
 	if f.Policy == "" && f.Resource == "" {
 		return nil, nil, nil
@@ -164,7 +169,7 @@ func (f policyCheckFlags) checkPolicy(keys *credentials.Set) (warnings, mistakes
 		return nil, []string{err.Error()}, nil
 	}
 	scope := permission.PolicyScope(f.Resource, owner[1])
-	scope.PartsUnknown = true
+	scope.PartsUnknown = true // this command asks no server which consumers or shards the resource has
 	mistakes = d.Unmatched(scope)
 	if mistakes != nil {
 		return nil, mistakes, nil

@@ -57,6 +57,7 @@ func (c *accessExplainCmd) Run(e *cli.Env) error {
 func printExplanation(w io.Writer, x permission.Explanation) {
 	const width = 100
 	order := map[string]int{permission.Depends: 1, permission.Denied: 2}
+	// place sorts the resources in the order of the response. Within a resource, order puts the allowed actions (0) first.
 	place := make(map[string]int)
 	for i, r := range x.Rights {
 		place[r.Resource] = i

@@ -86,6 +86,7 @@ func (c *archiveGiveUpCmd) Run(e *cli.Env) error {
 			return err
 		}
 	}
+	// With --json alone, the command only lists the losses.
 	if report.Records > 0 && (!c.JSON || c.isUnattended()) {
 		if err := c.giveUp(e, report); err != nil {
 			return err
@@ -102,7 +103,7 @@ func (c *archiveGiveUpCmd) Run(e *cli.Env) error {
 	return err
 }
 
-// rangesAtOnce keeps a command below the size that brokers accept.
+// rangesAtOnce is the number of lost ranges in one Raft command. It keeps the command below the size that brokers accept.
 const rangesAtOnce = 10_000
 
 func (c *archiveGiveUpCmd) giveUp(e *cli.Env, report *archiveReport) error {
@@ -125,7 +126,7 @@ func (c *archiveGiveUpCmd) giveUp(e *cli.Env, report *archiveReport) error {
 
 // archiveReport is what --json prints.
 type archiveReport struct {
-	Chunks    uint64      `json:"chunks"` // that the archive has
+	Chunks    uint64      `json:"chunks"` // how many chunks the archive has
 	Lost      []lostRange `json:"lost"`
 	Records   uint64      `json:"acceptLoss"` // the number that --accept-loss must give
 	Unchecked []string    `json:"unchecked"`  // for each shard that could not be checked, why
@@ -173,6 +174,8 @@ func (f *archiveCheckFlags) check(ctx context.Context) (*archiveReport, error) {
 			if len(shard.GetArchive().GetSpans()) == 0 || s.Status == pb.StreamStatus_STREAM_STATUS_DELETING {
 				continue
 			}
+			// Each recovery is a range of offsets that an operator has given up. Its part before Archive.Start has left the
+			// archive since, and does not count.
 			for _, r := range shard.Recoveries {
 				if r.Archived {
 					report.GivenUpBefore += r.End - min(r.End, max(r.Start, shard.Archive.Start))

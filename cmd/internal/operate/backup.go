@@ -34,7 +34,7 @@ func (f *bucketFlags) open(e *cli.Env) (bucket.Bucket, error) {
 	return bucket.S3Config{Endpoint: f.S3Endpoint, VirtualHosts: f.S3VirtualHosts, Flags: "--s3-"}.Open(e.Ctx, f.Location)
 }
 
-// withProgress runs f, and shows its progress on a terminal.
+// withProgress calls run, and shows its progress on a terminal.
 func (f *bucketFlags) withProgress(e *cli.Env, verb string, run func(*backup.Progress) error) (*backup.Progress, error) {
 	membudget.ProcessLimits() // so that the garbage collector keeps a job within its container's limit
 	var p backup.Progress
@@ -44,7 +44,7 @@ func (f *bucketFlags) withProgress(e *cli.Env, verb string, run func(*backup.Pro
 			verb, text.Count(p.Done.Load()), text.Plural(p.Total.Load(), "record"), text.Bytes(text.PerSecond(p.Bytes.Load(), time.Since(began))))
 	})()
 	err := run(&p)
-	if e.Ctx.Err() != nil { // a script must not take the command for done
+	if e.Ctx.Err() != nil { // a plain cancellation could exit with status 0, which a script would take for success
 		err = errors.New("interrupted")
 	}
 	return &p, err
@@ -150,6 +150,7 @@ func (c *BackupCmd) Run(e *cli.Env) (err error) {
 	report := backupReport{Location: location}
 	err = c.backUp(e, b, cluster, location, &report)
 	if !c.DryRun {
+		// Report failures to the cluster too, for its alerts. If the report fails, warn only if a backup was written.
 		if err := backup.NoteOutcome(e.Ctx, cluster, location, report.Result, err, c.AlertAfter); err != nil && report.Name != "" {
 			e.Log.Warn("the cluster's alerts do not know of this backup", "error", err)
 		}
@@ -171,11 +172,12 @@ func (c *BackupCmd) create(e *cli.Env, b bucket.Bucket, cluster backup.Source, l
 	return made, copied, err
 }
 
-// backUp makes the backup, and the steps after it. The report has a name if the backup was written.
+// backUp makes the backup, and then carries out --verify, --keep and --drop-cluster. r.Name is set if the backup was written,
+// even if a later step fails.
 func (c *BackupCmd) backUp(e *cli.Env, b bucket.Bucket, cluster backup.Source, location string, r *backupReport) error {
 	membudget.SetMinHeap(backupHeap)
 	made, copied, err := c.create(e, b, cluster, location)
-	if bucket.IsFull(err) && c.Keep > 0 { // otherwise no backup would ever succeed and free space again
+	if bucket.IsFull(err) && c.Keep > 0 { // --keep normally prunes after a backup, which a full location would never allow
 		freed, pruneErr := backup.Prune(e.Ctx, b, made, time.Now().Add(-c.Keep), false)
 		if pruneErr != nil {
 			return fmt.Errorf("%w, and old backups could not be deleted: %w", err, pruneErr)
@@ -239,7 +241,8 @@ func (c *BackupCmd) deleteOld(e *cli.Env, b bucket.Bucket, r *backupReport) erro
 		}
 		count(d, text.Plural(d.Backups, "old backup"))
 		if d.Backups == 0 && !c.DryRun && e.Ctx.Err() == nil {
-			// Otherwise a missing right would show only when the first backup has become old.
+			// Nothing was due for deletion, so probe the permission to delete. Otherwise its lack would show only when the first
+			// backup has become old.
 			if err := b.Delete(e.Ctx, "no-such-object"); err != nil {
 				r.Warnings = append(r.Warnings, "--keep will fail: "+err.Error())
 				r.say("warning: --keep will fail: %v", err)
@@ -255,6 +258,8 @@ func (c *BackupCmd) deleteOld(e *cli.Env, b bucket.Bucket, r *backupReport) erro
 		if id == r.Cluster {
 			return fmt.Errorf("--drop-cluster %s names this cluster: use --keep for its backups", id)
 		}
+		// A rival is another cluster that uses the location and probably still runs. If this cluster was restored from it, this
+		// cluster may be only a practice restore, and must not delete the original's backups.
 		if id == r.Rival && id == r.FromCluster {
 			return fmt.Errorf("--drop-cluster %s: this cluster was restored from that one, which has made backups since and probably still runs. "+
 				"Give this cluster another location, or wait a day after that cluster's last backup", id)

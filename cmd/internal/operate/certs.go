@@ -46,7 +46,8 @@ Examples:
 // clusterCADir is where 'cluster init' creates the CA by default.
 const clusterCADir = "cluster/" + deployment.CertsDir
 
-// AfterApply is called by kong.
+// AfterApply chooses the default of --dir. If only ./cluster/certs has a CA, all subcommands except init use that directory. If
+// ./certs has a CA too, the user must choose. kong calls AfterApply.
 func (c *CertsCmd) AfterApply(command *kong.Context) error {
 	switch {
 	case cli.OriginOf(command, "dir").Rank != cli.ByDefault, !authority.Exists(clusterCADir):
@@ -65,8 +66,8 @@ func (c *CertsCmd) announceDir(e *cli.Env) {
 	}
 }
 
-// change opens the authority, calls f, and lists the certificates with these names, or all
-// certificates if names is empty.
+// change locks and opens the CA, calls f, and lists the certificates with these names, or all certificates if names is empty. It
+// then prints advice, and notes on expired certificates and on an unfinished rotation.
 func (c *CertsCmd) change(e *cli.Env, names []string, advice string, f func(*authority.Authority) error) error {
 	c.announceDir(e)
 	defer lockDir(c.Dir)()

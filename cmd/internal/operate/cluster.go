@@ -1,6 +1,14 @@
-// Package operate has the commands for the operator of a cluster: its brokers, backups, archive, certificates, keys and rights.
+// Package operate has the commands for the operator of a cluster: its brokers, backups, archive, certificates, keys and
+// permissions.
 //
-// They check flags, ask before a loss, and print results. Package admin/health judges the cluster.
+// They check flags, ask before a loss, and print results. Package admin/health judges the cluster. Each command is a struct that
+// the kong library fills from the command line: its tags define the flags, Help returns the long help, and Run runs it.
+//
+// These terms recur:
+//   - A view (health.View) is the metadata as one broker has it, together with the status of the nodes that were asked.
+//   - To propose a command is to send it to the brokers' Raft log.
+//   - To give up records is to accept their loss permanently, so that readers can continue behind them (see package loss).
+//   - A ledger is an internal stream that stores the state of a queue, or the leases of consumers.
 package operate
 
 import (

@@ -128,8 +128,11 @@ func (c *removeCmd) Run(e *cli.Env) error {
 	}
 }
 
-// checkRecovery protects a broker during a recovery from quorum loss, when the metadata does not list its copies.
-// The operator can accept the risk for an unresponsive broker, because its disk may be one of the lost ones.
+// checkRecovery protects a broker during an unfinished recovery from quorum loss. The metadata then does not list the broker's
+// copies, so the usual check for replicas would not stop the removal. A running broker is never removed in that state. For an
+// unresponsive broker the operator can accept the risk, because its disk may be one of the lost ones.
+//
+// keepDisk reports that such a recovery is under way, so the command must not advise to delete the data directory.
 func (c *removeCmd) checkRecovery(e *cli.Env) (keepDisk bool, _ error) {
 	v, err := c.FetchView(e.Ctx)
 	if err != nil || !v.AwaitsCopies() {
@@ -158,7 +161,9 @@ const removeTimeout = 2 * time.Minute
 
 const removeEvery = 500 * time.Millisecond
 
-// follow passes views with the metadata's index to show: one, or with --wait until show is done. replicas is as for FetchViewAndStatus.
+// follow fetches a view and passes it to show: once, or with --wait until show reports that it is done. index is the Raft index
+// of the command that was just proposed. follow skips views below that index, because they lack the command's effect. replicas
+// says whether the nodes also report their replicas.
 func (f *changeFlags) follow(e *cli.Env, w waitFlags, index uint64, replicas bool, show func(*health.View) (done bool, _ error)) error {
 	for {
 		switch v, err := f.FetchViewAndStatus(e.Ctx, replicas); {

@@ -66,6 +66,7 @@ func (c *clusterInitCmd) Run(e *cli.Env, command *kong.Context) error {
 	}
 	defer lockDir(c.Dir)()
 	defer lockDir(filepath.Join(c.Dir, deployment.CertsDir))()
+	// Plan again under the locks, because another run may have changed the directory meanwhile.
 	d, err := c.plan()
 	if err != nil {
 		return err
@@ -88,7 +89,7 @@ func (c *clusterInitCmd) Run(e *cli.Env, command *kong.Context) error {
 	for _, m := range d.Removed() {
 		report.Removed = append(report.Removed, m.Host)
 	}
-	interrupted := d.CheckServers(e.Ctx) // the notes are still due, because a second run would not repeat them
+	interrupted := d.CheckServers(e.Ctx) // print the notes even after Ctrl-C: a second run would not repeat them
 	newProxy, _ := os.ReadFile(report.ProxyFile)
 	report.ProxyChanged = oldProxy != nil && !bytes.Equal(oldProxy, newProxy)
 	report.Warnings = d.Warnings
@@ -133,7 +134,7 @@ func (r initReport) show(w io.Writer, dir string) {
 		advice.Quote(r.ProfileFile), r.Profile)
 }
 
-// showNotes is for stderr, because scripts run the ssh commands on stdout.
+// showNotes prints the notes and warnings. They belong on stderr, because scripts run the ssh commands that appear on stdout.
 func (r initReport) showNotes(w io.Writer) {
 	if r.Created {
 		fmt.Fprintln(w, "\nThe first installation permanently sets the account ID in ARNs (000000000000) and each machine's data directory\n"+

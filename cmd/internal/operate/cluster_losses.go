@@ -15,7 +15,11 @@ import (
 
 const mayLag = "With --acknowledge two, one in-sync copy alone may lack the last acknowledged records, usually those of less than a second."
 
-// printLosses prints what `cluster recover` would give up.
+// printLosses prints what `cluster recover` would give up. It only counts the shards whose best copy was in sync, and describes
+// each other shard with its copies.
+//
+// Refounded means that the whole cluster is recovering from quorum loss, so the first shard stands for all. Any broker may then
+// have a copy of any shard, and one message names the brokers that the recovery waits for.
 func printLosses(w io.Writer, report *clusterRecovery) error {
 	if len(report.Shards) == 0 {
 		_, err := fmt.Fprintln(w, "no shard needs to be recovered: each has a leader")
@@ -31,6 +35,7 @@ func printLosses(w io.Writer, report *clusterRecovery) error {
 			strings.Join(l.Waits, " and "), cli.Advice(w, health.RecoverCommand(report.Unresponsive)))
 		return err
 	}
+	// Both count shards whose best copy was in sync. Those in alone may still lack their last records: see mayLag.
 	complete, alone := 0, 0
 	var unrestored []string // brokers that lack their share of a restore
 	for _, l := range report.Shards {

@@ -67,7 +67,9 @@ func (c *leaveCmd) Run(e *cli.Env) error {
 	return c.run(e, cmd, "has left maintenance", "it is in sync", health.ReturnLeft)
 }
 
-// run proposes cmd, and then reports what is left: once, or with --wait until nothing is left.
+// run proposes cmd, and then reports the broker's progress: once, or with --wait until the change is complete. left describes
+// what the broker still has to do, and returns "" at the end. Each line reads "broker NAME STATE: TEXT", where TEXT is the
+// result of left, or done.
 func (f *maintenanceFlags) run(e *cli.Env, cmd *pb.Command, state, done string, left func(*health.View, string) string) error {
 	index, err := f.propose(e, cmd)
 	if err != nil {
@@ -76,6 +78,7 @@ func (f *maintenanceFlags) run(e *cli.Env, cmd *pb.Command, state, done string, 
 	prefix := fmt.Sprintf("broker %s %s: ", f.Node, state)
 	leaves := cmd.GetLeaveMaintenance() != nil
 	return f.follow(e, waitFlags{f.Wait, f.Interval}, index, leaves, func(v *health.View) (bool, error) {
+		// The view includes cmd, so the opposite state can only come from a later command.
 		if v.Meta.Broker(f.Node).GetMaintenance() == leaves {
 			return false, fmt.Errorf("somebody else has changed the maintenance of broker %s: see 'shardstream cluster status'", f.Node)
 		}

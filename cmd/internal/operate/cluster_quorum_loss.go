@@ -25,11 +25,15 @@ const successorTimeout = 5 * time.Minute
 // successorProgress is the time between two progress messages during that wait.
 const successorProgress = 10 * time.Second
 
-// lostQuorum names the loss of what only the lost disks had.
+// lostQuorum is the value of --accept-loss that accepts the loss of what only the lost disks had.
 const lostQuorum = "quorum"
 
-// forceMajority is the first step of `cluster recover` if the metadata has lost its quorum. It
-// returns when the surviving brokers serve in the recovered cluster.
+// forceMajority is the first step of `cluster recover` if the metadata has lost its quorum. The surviving brokers restart as a
+// new cluster with a new id, the successor. It begins with the metadata of the founder, which is the surviving broker with the
+// newest metadata. The operator must first declare each unresponsive broker lost with --gone, because its disk may be newer.
+//
+// forceMajority returns when the surviving brokers serve in the successor, and leaves their addresses in c.Broker. The second
+// step, recoverCluster, then chooses a copy for each shard.
 func (c *recoverCmd) forceMajority(e *cli.Env, id *mtls.Identity, m *health.QuorumLoss) error {
 	if len(m.Obstacles) > 0 {
 		return fmt.Errorf("nothing was changed: %s; then run this command again", strings.Join(m.Obstacles, "; "))

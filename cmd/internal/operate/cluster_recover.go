@@ -19,7 +19,9 @@ import (
 	"shardstream/stream"
 )
 
-// recoverCmd is `shardstream cluster recover`: the only way to accept loss.
+// recoverCmd is `shardstream cluster recover`. It brings offline shards back once the operator has accepted the loss of their
+// missing records. If the metadata has lost its quorum, forceMajority first restores that. Then recoverNode handles a single
+// node, and recoverCluster several brokers.
 type recoverCmd struct {
 	connect.BrokerFlags
 	giveUpFlags
@@ -122,6 +124,7 @@ func (c *recoverCmd) recoverNode(e *cli.Env, v *health.View) error {
 		return cmp.Or(c.printJSON(e.Stdout, report),
 			fmt.Errorf("%s is offline, but has no corrupt records to discard: see the node's log", offline[0].Title))
 	}
+	// With --json alone, the command only lists.
 	if len(report.Corruption) == 0 || (c.JSON && !c.isUnattended()) {
 		return c.printJSON(e.Stdout, report)
 	}
@@ -235,6 +238,8 @@ func (c *recoverCmd) recoverCluster(e *cli.Env, v *health.View) error {
 		}
 	}
 	report := clusterRecovery{Examination: v.Examine(e.Ctx, c.Gone), cluster: v.Meta.Cluster.GetId(), Recovered: []string{}}
+	// ready has the shards that can be recovered at once. uncounted extends the question if the number of lost records is no
+	// upper bound, because a shard's end is unknown.
 	var ready []*health.Loss
 	uncounted := ""
 	for _, l := range report.Shards {
@@ -246,6 +251,7 @@ func (c *recoverCmd) recoverCluster(e *cli.Env, v *health.View) error {
 			}
 		}
 	}
+	// Without offline shards, printLosses says that nothing needs recovery. Omit that if the command is about to fail.
 	if !c.JSON && (len(report.Shards) > 0 || unrecovered(v, 0) == nil) {
 		if err := printLosses(e.Report(), &report); err != nil {
 			return err
@@ -265,6 +271,7 @@ func (c *recoverCmd) recoverCluster(e *cli.Env, v *health.View) error {
 		return cmp.Or(c.printJSON(e.Stdout, report), unrecovered(v, len(report.Shards)-len(ready)))
 	}
 	if err := c.acceptRecords(e, report.Accepting, uncounted); err != nil {
+		// After quorum loss, the brokers have moved to the new cluster already, so a refusal leaves the recovery half done.
 		if ready[0].Refounded {
 			return fmt.Errorf("not confirmed: the recovery is unfinished, and the shards stay offline until you run this command again. "+
 				"It gives up %s%s permanently: confirm that at a terminal, or add --accept-loss %d",
@@ -293,7 +300,8 @@ func (c *recoverCmd) recoverCluster(e *cli.Env, v *health.View) error {
 	return cmp.Or(c.printJSON(e.Stdout, report), unrecovered(v, len(report.Shards)-len(ready)))
 }
 
-// unrecovered returns an error if some offline shards can't be recovered, or if shards with a leader lack records.
+// unrecovered returns the error with which the command ends if work remains: offline is the number of shards that can't be
+// recovered yet. A shard with a leader needs work too if another broker has acknowledged records that the leader lacks.
 func unrecovered(v *health.View, offline int) error {
 	if offline > 0 {
 		return fmt.Errorf("%s can't be recovered yet", text.Plural(offline, "offline shard"))

@@ -24,7 +24,8 @@ import (
 	"shardstream/stream"
 )
 
-// salvageCmd is `shardstream cluster salvage`: the only way to discard a last copy (I29).
+// salvageCmd is `shardstream cluster salvage`. A last copy is a replica with acknowledged records that its shard has lost. Its
+// broker keeps it unchanged, and only this command can release it for deletion (I29).
 type salvageCmd struct {
 	connect.BrokerFlags
 	cli.ConfirmFlag
@@ -67,6 +68,7 @@ func (c *salvageCmd) Run(e *cli.Env) error {
 	if c.Node != "" && len(report.Copies) == 0 && v.Meta.Broker(c.Node) == nil {
 		return cli.Usagef("--node %s: there is no such broker", c.Node)
 	}
+	// talk sends the messages to the writer for notes, so that with --json stdout has only the report.
 	talk := cli.Env{Ctx: e.Ctx, Stdin: e.Stdin, Stdout: c.Notes(e), Stderr: e.Stderr}
 	if err = c.salvage(&talk, v, &report); c.JSON {
 		return errors.Join(err, cli.PrintJSON(e.Stdout, report))
@@ -74,7 +76,8 @@ func (c *salvageCmd) Run(e *cli.Env) error {
 	return err
 }
 
-// view reads the metadata with a certificate that suits the flags. An operator's can't read records.
+// view reads the metadata with a certificate that suits the flags. --to needs a role that may read records, which an operator's
+// certificate may not.
 func (c *salvageCmd) view(ctx context.Context) (*health.View, error) {
 	switch {
 	case c.To == "" || c.Certs == "":
@@ -174,7 +177,7 @@ type salvager struct {
 	saved uint64
 }
 
-// read writes the intact records of a copy. It fails unless these are all.
+// read writes the intact records of a copy. It fails afterwards if they are fewer than the copy should have.
 func (s *salvager) read(ctx context.Context, l health.LastCopy) error {
 	address := s.view.Meta.Broker(l.Node).GetGrpcAddress()
 	conn, err := admin.DialTarget(s.view.TLS, rpc.Target{Node: l.Node, Address: address}, admin.MaxSilence)

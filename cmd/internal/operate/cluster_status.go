@@ -86,7 +86,8 @@ func (c *clusterStatusCmd) view(e *cli.Env) (*health.View, error) {
 	if err == nil && c.Consumers {
 		cluster, disconnect := v.Connect()
 		defer disconnect()
-		// An error means that applications are missing. Each other consumer has its own Problem.
+		// An error only means that the list lacks the KCL applications. Any other consumer reports a failure in its Problem
+		// field.
 		v.Consumers, _ = cluster.Measure(e.Ctx, lag.Filter{})
 		v.Mirrors = mirrorcheck.Mirrors(e.Ctx, cluster)
 	}
@@ -123,7 +124,9 @@ func printStatus(w io.Writer, v *health.View, h *health.Report) error {
 		fmt.Fprintln(w, "healthy, but CONSUMERS NEED ATTENTION")
 	}
 	for _, f := range r.Findings {
-		if f.Consumer == nil { // a consumer's finding can quote a function
+		// Advice adds this command's connection flags to the commands in a text. A consumer's finding can quote the output of a
+		// user's function, which must stay as it is.
+		if f.Consumer == nil {
 			f.What = cli.Advice(w, f.What)
 		}
 		fmt.Fprintf(w, "\n  %-8s  %s\n", f.Severity, f.What)
@@ -212,7 +215,7 @@ func diskLines(r health.Status) (lines []string) {
 		}
 	}
 	for _, room := range r.RepairRoom {
-		if len(lines) > 0 && room.Missing == 0 { // otherwise it is a finding
+		if len(lines) > 0 && room.Missing == 0 { // missing room is printed among the findings
 			lines = append(lines, room.String())
 		}
 	}

@@ -6,7 +6,8 @@ import (
 	"shardstream/internal/text"
 )
 
-// giveUpFlags belong to the commands whose purpose is to accept a loss. For them, to name the loss is to confirm.
+// giveUpFlags belong to the commands whose purpose is to accept a loss. Naming the loss with --accept-loss also confirms the
+// command. --yes alone does not suffice, because it does not show that the user knows what is lost.
 type giveUpFlags struct {
 	cli.ConfirmFlag
 	cli.LossFlag

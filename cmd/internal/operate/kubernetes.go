@@ -89,6 +89,7 @@ name needs an empty disk. It does not resize the StatefulSet. If the command is 
 
 func (c *scaleDownCmd) Run(e *cli.Env) error {
 	return runJob(e, func(k *kubernetes.Client) error {
+		// Helm needs this before it sets the numbers of replicas, even if no broker leaves: see DisownReplicas.
 		for workload := range strings.FieldsSeq(os.Getenv(workloadsVariable)) {
 			if err := k.DisownReplicas(e.Ctx, workload); err != nil {
 				return err

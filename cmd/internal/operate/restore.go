@@ -125,6 +125,7 @@ func (c *RestoreCmd) Run(e *cli.Env) error {
 	}
 	lines := []string{fmt.Sprintf("backup %s: %s", report.Name, describeBackup(report.Summary)), "made by cluster " + report.Lineage.String()}
 	lines = append(lines, describeOmissions(report.Summary)...)
+	// sameRecords has the flags that make the other brokers restore exactly the same records.
 	sameRecords := "--backup " + report.Name
 	if !until.IsZero() {
 		lines = append(lines, "omits the records that arrived after "+until.Format(time.RFC3339Nano))
@@ -157,7 +158,8 @@ func (c *RestoreCmd) Run(e *cli.Env) error {
 	return c.Printf(e, report, "%s", strings.Join(lines, "\n"))
 }
 
-// restoreLosses returns the reasons why a restore would lack records. A backup cannot count the records that it never read.
+// restoreLosses returns the reasons why a restore would lack records. The losses have names instead of numbers, because a backup
+// cannot count the records that it never read.
 func restoreLosses(k *backup.Backup, until time.Time) (losses []loss.Loss) {
 	summary := k.Summary()
 	if err := summary.Incomplete(); err != nil {
@@ -188,12 +190,14 @@ func (c *RestoreCmd) checkRoom(e *cli.Env, bytes int64) {
 	}
 }
 
-// until is like parseUntil, but refuses a relative time if several brokers must agree on it.
+// until is like parseUntil, but refuses a relative time such as 2h if several brokers must agree on it. Each broker restores at
+// another moment, and would get another time.
 func (c *RestoreCmd) until(now time.Time) (time.Time, error) {
 	at, err := parseUntil(c.Until, now)
 	if err != nil {
 		return at, err
 	}
+	// A relative time moves with the present, and an absolute time does not.
 	tomorrow, _ := parseUntil(c.Until, now.AddDate(0, 0, 1))
 	isRelative := tomorrow.Sub(at) > time.Second
 	hasSeveralBrokers := c.ClusterID != "" || c.Seed != uuid.Nil()

@@ -28,8 +28,8 @@ func send(pipe *os.File, fault faults.Spec) error {
 	return json.NewEncoder(pipe).Encode(fault)
 }
 
-// receive passes on the faults from a pipe until the writer or ctx ends, and then a zero Spec. It
-// closes the pipe.
+// receive calls apply with each fault from a pipe, until the writer closes the pipe or ctx ends. It then calls apply with a zero
+// Spec, which ends all faults, and closes the pipe.
 func receive(ctx context.Context, pipe *os.File, apply func(faults.Spec)) {
 	defer pipe.Close()
 	defer context.AfterFunc(ctx, func() { pipe.Close() })()

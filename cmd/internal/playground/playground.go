@@ -1,4 +1,9 @@
-// Package playground runs a cluster as processes on this machine, and applies node faults to them.
+// Package playground runs a cluster as processes on this machine, and applies node faults to them: it kills, pauses, cuts off or
+// slows down a broker on request.
+//
+// The playground's own process supervises the brokers and one gateway. A user sends a fault to the gateway, which passes it to
+// the supervisor through a pipe. A rehearsal is a playground that uses the certificates, access keys and settings of a directory
+// from `cluster init`.
 package playground
 
 import (
@@ -105,6 +110,7 @@ func Run(ctx context.Context, c *Config) error {
 	return nil
 }
 
+// broker returns node i, counted from 1. Its journal budget and its disk reserve are 256 MiB each, as in `shardstream dev`.
 func (c *Config) broker(program string, i int) *process {
 	name := fmt.Sprintf("node-%d", i)
 	p := &process{

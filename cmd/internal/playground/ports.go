@@ -9,9 +9,15 @@ import (
 	"strings"
 )
 
-// Free ports come in blocks below the system's ephemeral range, so that no outgoing connection takes the port of a killed node.
-// A playground holds the first port of each block that it uses, which keeps other playgrounds out. Its base port is the second
-// port of its first block. It holds these ports for UDP, because their numbers are even, and a node's only UDP port is odd.
+// Node i, counted from 1, listens on BasePort + 10*i + offset. The offsets are 0 for gRPC, 1 for Raft, 2 for gossip and 3 for
+// HTTP. The ports of "node 0" belong to the gateway.
+//
+// If the user gives no base port, the playground picks a free block of ports. The blocks lie below the system's ephemeral range,
+// so that no outgoing connection takes the port of a killed node. BasePort is the second port of the block: for example, 10001
+// in the block from 10000 to 10063. Many nodes spill into the following blocks.
+//
+// To keep other playgrounds out, a playground holds each block that it uses, by binding the block's first port for UDP. That
+// never collides with a node: the first port is even, and a node's only UDP port, gossip, is odd.
 const (
 	firstBlock = 10_000
 	blockSize  = 64
@@ -41,7 +47,7 @@ func (c *Config) ReservePorts() (release func(), err error) {
 	if c.BasePort == 0 {
 		release, err = c.chooseBlock()
 	} else {
-		release, _ = c.holdBlocks() // whoever has chosen the port may hold its block
+		release, _ = c.holdBlocks() // may fail, because the program that has chosen the port may hold the block itself
 		err = c.checkPorts()
 	}
 	if err != nil {

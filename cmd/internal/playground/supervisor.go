@@ -55,7 +55,7 @@ func (s *supervisor) add(p *process) error {
 }
 
 func (s *supervisor) start(p *process) error {
-	theirs, ours, err := os.Pipe()
+	theirs, ours, err := os.Pipe() // a broker reads faults from its pipe, but the gateway writes them
 	if err != nil {
 		return err
 	}

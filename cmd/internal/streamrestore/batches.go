@@ -18,12 +18,15 @@ const (
 	maxBatchBytes   = 1 << 20
 )
 
-// plainAfterFailure is how many batches stay plain after one that does not compress. The attempts would take a third of the CPU time.
+// plainAfterFailure is how many batches stay uncompressed, without an attempt, after one that compression did not shrink. For
+// incompressible records, the attempts would take a third of the CPU time.
 const plainAfterFailure = 15
 
-// A batcher turns stored batches into batches with origins. Each record keeps its data key, or stays unencrypted. The records must
-// be encrypted again, because the cipher authenticates the stream's id and the origins. It keeps no record between two chunks,
-// so the memory of a restore does not grow with the number of shards.
+// A batcher turns the backup's batches into batches for the new stream, which have the origin of each record. Each record keeps
+// its data key, or stays unencrypted. Encrypted records must be encrypted again, because the cipher authenticates the stream's
+// id and the origins.
+//
+// A batcher keeps no record between two calls of convert, so the memory of a restore does not grow with the number of shards.
 type batcher struct {
 	settings *pb.Stream
 	openKey  func(ctx context.Context, id uint32) (cipher.AEAD, error)
@@ -69,6 +72,8 @@ func (w *batcher) add(ctx context.Context, e excerpt, createdS int64) error {
 			}
 		}
 		origin := b.Origin(o)
+		// A sequence number contains the creation time of the shard. A record that has no such time in its origin gets that of
+		// its shard in the backup, so that it keeps its sequence number.
 		origin.Created = cmp.Or(origin.Created, createdS)
 		r.Ordinal = uint16(len(w.origins))
 		w.dataKey, w.origins, w.records = dataKey, append(w.origins, origin), append(w.records, r)
@@ -139,7 +144,7 @@ func (w *batcher) compress(b stream.Batch) stream.Batch {
 	if smaller := b.Compress(w.compressed, codec); smaller.Compressed() {
 		return slices.Clone(smaller)
 	}
-	if w.settings.MaxBytes == 0 { // a size limit would count the plain batches in full
+	if w.settings.MaxBytes == 0 { // with a size limit, try each batch, because skipped ones would count at their full size
 		w.leftPlain = plainAfterFailure
 	}
 	return b

@@ -20,10 +20,14 @@ type snapshot struct {
 
 func (s snapshot) isDeleted() bool { return metadata.IsDeleted(s.stream.Stream) }
 
-// choose returns the backup from which a stream's records come. Unless the choice names a backup, that is the newest suitable
-// one that has the stream. For a deleted stream, it is the first one after the deletion, because records expire afterwards.
+// choose returns two backups of the stream with a name. The records come from chosen, and the queues and channels from live.
 //
-// live is the same backup, or else the last one before the deletion, which still has the stream's queues and channels.
+// Usually both are the backup that choice selects. If that backup lacks the stream and the user has not named it, choose goes
+// back to the newest backup that has the stream.
+//
+// A cluster keeps a deleted stream for a while, but without its queues and channels, and its records go on expiring. So for a
+// deleted stream, chosen is the first backup after the deletion, unless the user has named one, and live is the last backup
+// before the deletion. If there is no such backup, live is chosen.
 func choose(ctx context.Context, b bucket.Bucket, choice backup.Choice, name string) (chosen, live snapshot, err error) {
 	first, err := backup.NewReader(ctx, b, choice)
 	if err != nil {

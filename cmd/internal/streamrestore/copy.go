@@ -20,7 +20,7 @@ const (
 	retryPause = 100 * time.Millisecond
 )
 
-// passing is a failure of the brokers that may end by itself.
+// passing marks a temporary failure of the brokers, after which persist retries.
 type passing struct{ error }
 
 // persist repeats a step while it fails with a passing error, until it has copied nothing for too long.
@@ -65,7 +65,7 @@ func (r *Restore) copyRest(ctx context.Context, begun *pb.CommandResult) error {
 	if err != nil {
 		return err
 	}
-	if err := r.checkRoom(ctx, *v); err != nil { // or each repetition of the command would fill the disks further
+	if err := r.checkRoom(ctx, *v); err != nil { // otherwise each retry would store another roomInterval on full disks
 		return err
 	}
 	out, ctx := r.startSender(ctx, v, target)

@@ -32,6 +32,7 @@ func (r *Restore) losses(ctx context.Context, v *health.View) (losses []loss.Los
 		losses = append(losses, loss.Named(metadata.LossPolicies, "stream %s is a mirror that withholds its records, because it may lack its source's "+
 			"resource policies. The restored stream would serve them", r.Stream))
 	}
+	// Producers and applications find a stream by its name, so a stream with another name does not affect them.
 	if r.As == r.Stream {
 		losses = append(losses, r.siteLosses(v.Meta.Cluster)...)
 		losses = append(losses, r.checkpointLosses(ctx, v)...)
@@ -39,7 +40,10 @@ func (r *Restore) losses(ctx context.Context, v *health.View) (losses []loss.Los
 	return losses
 }
 
-// siteLosses returns a loss if the stream refused puts because another site takes them. A fenced stream may move to another cluster.
+// siteLosses returns a loss if the stream in the backup rejected puts because another site accepts them: it was a mirror, or it
+// was fenced. The restored stream would accept puts, so the two sites could diverge. A fenced stream counts only if it returns
+// to the cluster that it came from, or to a successor. In an unrelated cluster, the restore may be the move that the fence has
+// prepared.
 func (r *Restore) siteLosses(here *pb.ClusterInfo) []loss.Loss {
 	_, view := r.chosen.Metadata()
 	var was string
@@ -55,8 +59,10 @@ func (r *Restore) siteLosses(here *pb.ClusterInfo) []loss.Loss {
 		"as another site may. To only read the records, choose another name with --as", r.Stream, was, r.chosen.Name())}
 }
 
+// isIncomplete reports whether the backup lacks records of a shard that the restore would have copied. If --until has cut the
+// shard short, the missing records arrived even later, and are not wanted.
 func (r *Restore) isIncomplete(s *shard) bool {
-	wasCut := s.records() < newShard(s.meta, s.stored).records() // the omitted records arrived even later
+	wasCut := s.records() < newShard(s.meta, s.stored).records()
 	return s.stored.Omission != "" && !wasCut
 }
 

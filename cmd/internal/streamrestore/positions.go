@@ -16,6 +16,7 @@ type positions map[string]map[uint32]metadata.Position
 // A position beyond the restored records becomes the end of the copy, so that its delivery skips no new record.
 func (r *Restore) starts(ctx context.Context) (map[string]map[uint32]uint64, error) {
 	all, err := r.live.positions(ctx)
+	// The stream was deleted. The deliveries that the later backup still has take their newer positions from it.
 	if err == nil && r.live != r.chosen {
 		var later positions
 		later, err = r.chosen.positions(ctx)
@@ -31,7 +32,8 @@ func (r *Restore) starts(ctx context.Context) (map[string]map[uint32]uint64, err
 	return starts, err
 }
 
-// positions reads the positions of the stream's deliveries from the metadata, or else from the ledgers.
+// positions returns the positions of the stream's deliveries. It starts with those in the metadata, and overrides them with
+// those in the ledgers of the queues and of the lease store, which has the checkpoints of mappings.
 func (s snapshot) positions(ctx context.Context) (positions, error) {
 	all := make(positions)
 	_, view := s.Metadata()

@@ -78,8 +78,11 @@ func (r *Restore) read(ctx context.Context, from map[*shard]uint64, f func(*shar
 	return nil
 }
 
-// cutCopies ends mirrored shards before the first record that readers see as arrived after a time. A backup's own cut can come
-// earlier, because it goes by whole batches and by the times of a mirror's copies. from has the new offsets of that cut.
+// cutCopies ends each mirrored shard before its first record whose original arrival time is after untilMs.
+//
+// The backup's own cut can come too early for such a shard. It goes by whole batches, and by the times at which the mirror
+// stored its copies, which are later than the original times that readers see. from has that early cut for each shard, as an
+// offset of the new log. The search begins there.
 func (r *Restore) cutCopies(ctx context.Context, from map[*shard]uint64, untilMs int64) error {
 	return r.read(ctx, from, func(s *shard, excerpts []excerpt) error {
 		for _, e := range excerpts {

@@ -1,7 +1,17 @@
 // Package streamrestore restores one stream from a backup into a running cluster.
 //
-// It creates the stream as CREATING, which hides it from readers, and appends the backup's records as a mirror would, with their
-// sequence numbers. One command then opens the stream and adds its consumers. The new log is the only checkpoint of the copy.
+// A restore has three steps:
+//   - The Raft command BeginRestore creates the stream as CREATING, which hides it from readers.
+//   - The backup's records are appended to the new shards, as a mirror would append them. The new logs are the only checkpoint:
+//     after a failure, the copy continues at their ends.
+//   - The Raft command EndRestore opens the stream, and adds its consumers.
+//
+// The new logs begin at offset 0 and have no holes, so a record's new offset can differ from its offset in the backup. The
+// record keeps its sequence number and arrival time, because its batch stores those as the record's origin (stream.Origin).
+//
+// A delivery is a queue, a channel or a mapping. A ledger is an internal stream that stores the state of a queue, or the leases
+// and checkpoints of consumers. A series is the backups of one cluster. A chunk is the unit in which a backup stores a shard's
+// batches.
 package streamrestore
 
 import (
@@ -106,14 +116,15 @@ func (r *Restore) Run(ctx context.Context) (Result, error) {
 	if err == nil {
 		err = r.end(ctx, plan, begun.StreamId, starts)
 	}
+	// Another run can continue the restore, unless the new stream is gone.
 	if err != nil && !errors.Is(err, errDeleted) && !errors.As(err, new(admin.NotFound)) {
 		err = Unfinished{err}
 	}
 	return r.result, err
 }
 
-// findUnfinished returns the restore that has the new name, or nil if the name is free. The run then chooses the same backup,
-// although the location may have newer ones.
+// findUnfinished returns the unfinished restore that holds the name r.As, or nil if the name is free. Unless the user has chosen
+// a backup or a time, it sets r.Choice to those of that restore, because the location may have newer backups by now.
 func (r *Restore) findUnfinished(m *metadata.View) (*pb.StreamRestore, error) {
 	holder := m.StreamByName(r.As)
 	switch {
@@ -145,7 +156,8 @@ func (r *Restore) errOtherRestore(other *pb.StreamRestore) error {
 		"repeat its command without --backup and --until. To give it up, run 'shardstream stream delete %[1]s'", r.As, other.StreamName, other.From.GetName())
 }
 
-// until returns the time after which the chosen backup has records that the restore omits, or the zero time.
+// until returns the time of --until, or the zero time if there is none or the chosen backup is older, and so has nothing to
+// omit.
 func (r *Restore) until() time.Time {
 	if backup.TimeOf(r.chosen.Name()).Before(r.Choice.Until) {
 		return time.Time{}
@@ -185,6 +197,10 @@ func (r *Restore) prepare(ctx context.Context) (plan metadata.RestorePlan, err e
 	return plan, nil
 }
 
+// findShards sets r.shards to the records that the restore copies.
+//
+// With --until, the reader cut ends each shard at that time. For a mirrored shard, that end can be too early (see cutCopies).
+// Such a shard is taken in full from the reader uncut, and cutCopies searches for its exact end from the early one on.
 func (r *Restore) findShards(ctx context.Context) (err error) {
 	cut, uncut := r.chosen.Reader, r.chosen.Reader
 	if !r.until().IsZero() {

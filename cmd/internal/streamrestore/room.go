@@ -21,13 +21,16 @@ const roomInterval = 256 << 20
 func (r *Restore) noteStored(ctx context.Context, v *health.View, b stream.Batch) error {
 	r.Progress.Done.Add(int64(b.Count()))
 	stored := r.Progress.Bytes.Add(int64(len(b)))
+	// A check is due when the total crosses a multiple of roomInterval.
 	if stored/roomInterval == (stored-int64(len(b)))/roomInterval {
 		return nil
 	}
 	return r.checkRoom(ctx, *v)
 }
 
-// checkRoom returns an error if the next records may fill a broker's disk. It takes a copy of a view, to ask the nodes.
+// checkRoom returns an error if the records up to the next check may fill a broker's disk. It assumes that each broker gets all
+// of them, and allows for twice roomInterval. It ignores draining brokers, which get no new replicas. v is a copy, because
+// asking the nodes changes a view, and several goroutines share the original.
 func (r *Restore) checkRoom(ctx context.Context, v health.View) error {
 	total := r.Progress.Total.Load()
 	leftShare := float64(total-r.Progress.Done.Load()) / float64(max(1, total))

@@ -59,6 +59,7 @@ type finder struct {
 
 // Find returns the steps for a cluster. functionRoles is the result of deliveryroles.FunctionRoles, or nil.
 func Find(v *health.View, functionRoles map[string]string) []Step {
+	// If the gateways have no roles file, it is known that no function has a role from such a file.
 	if v.GatewaysLack("delivery-roles") && functionRoles == nil {
 		functionRoles = map[string]string{}
 	}
@@ -86,6 +87,9 @@ func (f *finder) add(o Object, reason, predicate, do string) {
 	f.steps = append(f.steps, Step{Object: o, Reason: reason, What: o.String() + " " + predicate, Do: do})
 }
 
+// checkMirror finds a mirror that will withhold its records: it rejects reads while it may lack a Deny of its source. It also
+// finds lockouts, which fail a promotion and its drill. A lockout is a Deny in the mirror's policies that may keep clients from
+// using the promoted stream.
 func (f *finder) checkMirror(m *mirrorcheck.Mirror) {
 	const withholding = "which makes 'cluster status' fail, and pauses its channels and mappings"
 	mirror := Object{Kind: string(lag.MirrorKind), Name: m.Stream}
@@ -94,7 +98,8 @@ func (f *finder) checkMirror(m *mirrorcheck.Mirror) {
 		return
 	}
 	set := definition.Of(f.meta, s)
-	// The mirror's policies stand in for those of its source, whose Denies it has copied.
+	// The source is not reachable from here. The mirror has copied its Denies, so the mirror's own policies stand in for those
+	// of the source. plan.Doubt is why the gateway could not be sure to follow them.
 	plan := restrict.Follow(restrict.Source{Set: set, IsComplete: true}, set, nil)
 	if t, withholds := m.Withholding(); withholds {
 		f.add(mirror, string(lag.Withheld), "withholds its records, "+withholding, t.Do)
@@ -111,6 +116,7 @@ func (f *finder) checkMirror(m *mirrorcheck.Mirror) {
 	if !f.authenticates {
 		return
 	}
+	// Report separately the lockouts that apply only to callers without TLS.
 	for _, l := range restrict.Lockouts(set, policy.Request{Now: f.now}) {
 		if !slices.Contains(withTLS, l) {
 			f.add(mirror, "needs-tls", "will fail a drill or a promotion without TLS, because then "+l.String(), "connect with TLS, or "+change)
@@ -170,7 +176,8 @@ func (f *finder) checkChannel(s *metadata.Stream, ch *pb.Channel) {
 
 // checkKeptStreams reports a cluster that deletes so many young streams that the previous release purges some of them early.
 func (f *finder) checkKeptStreams() {
-	// That release keeps 100 such streams, and 5,000 shards. The purge of a large stream can leave far fewer shards.
+	// The previous release keeps at most 100 such streams and 5,000 shards, and purges the oldest ones beyond that. The purge of
+	// a large stream can leave far fewer shards, so half of that number already counts as reaching the limit.
 	const manyStreams, manyShards = 100, 2_500
 	streams, shards := 0, 0
 	for s := range f.meta.All {

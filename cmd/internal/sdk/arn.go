@@ -37,7 +37,8 @@ func StreamName(ctx context.Context, client *kinesis.Client, nameOrARN string) (
 	return name, nil
 }
 
-// findARN returns an ARN as it is, and looks for a name or an id in a list. So an ARN does not need the permission to list.
+// findARN returns the ARN of a queue or a channel that the user has given by its ARN, name or id. It calls list only for a name
+// or an id, so a user who gives the ARN does not need the permission to list.
 func findARN[T any](kind, name string, list func() ([]T, error), ids func(T) (name, arn *string)) (*string, error) {
 	if arn.IsARN(name) {
 		return &name, nil

@@ -25,6 +25,7 @@ const (
 	maxDescriptionBytes = 64 << 20
 )
 
+// A CallError is the failure of a call to an endpoint.
 type CallError struct {
 	Code   string // AWS's error code; "" if the endpoint did not answer
 	Status int    // HTTP's; only for calls of the console's API
@@ -79,7 +80,8 @@ func markStandby(standby bool) func(*middleware.Stack) error {
 	return smithyhttp.SetHeaderValue(standbyHeader, "true")
 }
 
-// Await calls check until it is done or fails. state names the state that must end.
+// Await calls check until it reports that it is done, or fails. state begins the error after transitionTimeout, as in "the queue
+// is still CREATING".
 func Await(ctx context.Context, state string, check func() (done bool, err error)) error {
 	for began := time.Now(); time.Since(began) < transitionTimeout; {
 		if done, err := check(); done || err != nil {

@@ -151,11 +151,13 @@ func (c *Channel) awaitProgress(ctx context.Context, isDone func() bool) error {
 	}
 }
 
-// backlog holds, by shard, the first report of undelivered records. The nil backlog has had no report.
+// A backlog has the shards that AwaitDelivered still waits for, each as it was first reported. The End in that report is the
+// shard's target, so records that are put later do not prolong the wait. The backlog is nil before the first report.
 type backlog map[uint32]lag.ChannelShard
 
-// left returns the part of b that is still undelivered in a newer report. If a shard was unreadable,
-// its first readable end becomes its target.
+// left returns the shards of b that have not reached their targets in a newer report. A report lists only shards with
+// undelivered records or a problem, so a shard that it lacks is done. A shard that was unreadable has no target yet, and gets
+// the End of its first readable report.
 func (b backlog) left(report []lag.ChannelShard) backlog {
 	left := make(backlog)
 	for _, now := range report {

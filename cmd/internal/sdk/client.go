@@ -1,6 +1,13 @@
-// Package sdk is the command line's client of the Kinesis API: it puts and tails records, and works with
-// streams, queues, channels, mappings and mirrors. It uses the AWS SDK, so it works with any Kinesis endpoint.
-// Records with the same partition key keep their order, and every error is one line.
+// Package sdk is the command line's client of the Kinesis API: it puts and tails records, and works with streams, queues,
+// channels, mappings and mirrors. It uses the AWS SDK, so it works with any Kinesis endpoint. Records with the same partition
+// key keep their order, and every error is one line.
+//
+// An endpoint is AWS or a Shardstream gateway. A gateway offers two extensions: request headers that make it add fields to a
+// Kinesis response (see callExtended), and the console's API, a JSON API below /_shardstream/api/ (see CallConsole).
+//
+// A stored record can contain several user records: the parts of an aggregate of the Kinesis Producer Library (KPL), or several
+// JSON values. A trim deletes a stream's oldest records before their retention ends. A standby is a consumer of a mirror that
+// does nothing until the mirror is promoted.
 package sdk
 
 import (
@@ -65,7 +72,8 @@ func Connect(ctx context.Context, t Target) (*kinesis.Client, error) {
 	}
 	if own {
 		if _, err := cfg.Credentials.Retrieve(ctx); err != nil {
-			// The metadata service is the last resort of a profile that has no key.
+			// The SDK asks EC2's metadata service (IMDS) last. So an error that names it only means that no key is configured,
+			// which is normal for a gateway without authentication.
 			switch {
 			case strings.Contains(err.Error(), "IMDS"):
 			case t.Profile != "":
@@ -92,7 +100,8 @@ func newRetryer() aws.Retryer {
 	})
 }
 
-// stopAtExpiredKey overrides the SDK's retry. Credentials that can be renewed are renewed before they expire.
+// stopAtExpiredKey keeps the SDK from retrying a call with an expired key. The SDK renews renewable credentials before they
+// expire, so a retry would only use the same key again.
 func stopAtExpiredKey(err error) aws.Ternary {
 	if refusal, ok := errors.AsType[smithy.APIError](err); ok && refusal.ErrorCode() == "ExpiredTokenException" {
 		return aws.FalseTernary

@@ -19,6 +19,7 @@ func (m *Mapping) Skip(ctx context.Context, b lag.FailingBatch) error {
 	var response struct{ State lag.BatchState }
 	request := map[string]any{"name": m.UUID, "shard": b.Shard, "batch": b.ID}
 	err := CallConsole(ctx, m.client, http.MethodPost, "consumers/skip", request, &response)
+	// An error code means that the gateway has responded with a refusal.
 	if CallCode(err) != "" {
 		return err
 	}

@@ -15,14 +15,15 @@ const (
 	quietFor      = time.Second
 	quietAttempts = 2
 	warnEvery     = 10 * time.Second
-	// silentAfter is longer than a gateway's default --request-timeout, after which it names the cause.
+	// silentAfter is how long an attempt may get no response before the user is warned. It exceeds a gateway's default
+	// --request-timeout, so that the gateway's own error, which names the cause, comes first.
 	silentAfter = 15 * time.Second
 )
 
 var errNoAnswer = errors.New("the endpoint has not responded")
 
-// isOutage reports whether a call's error may pass. The SDK alone would give up on a host name that does not resolve, as that
-// of a stopped container.
+// isOutage reports whether a call's error may be temporary. It accepts more errors than the SDK, which would give up on a host
+// name that does not resolve, such as that of a stopped container.
 func isOutage(r aws.Retryer, err error) bool {
 	return IsUnreachable(err) || lacksCredentials(err) || r.IsErrorRetryable(err)
 }

@@ -23,7 +23,8 @@ type Profile struct {
 	Endpoint, Region, CABundle string
 	// Broker and Certs are in the block "shardstream" of the profile's services section, which AWS's tools ignore.
 	Broker, Certs string
-	// ExpectsAddresses means that the profile is meant to have addresses, even if the fields above are empty.
+	// ExpectsAddresses means that the profile seems meant to name an endpoint or brokers, even if the fields above are empty, as
+	// after a typo.
 	ExpectsAddresses bool
 	// Flaw is why the addresses and the region may differ from those that the user has written, or nil.
 	Flaw error
@@ -46,6 +47,9 @@ func LoadProfile(name string) (Profile, error) {
 	}
 	settings, flaw := awsconfig.SettingNames("profile " + name)
 	_, servicesFlaw := awsconfig.SettingNames("services " + cmp.Or(shared.ServicesSectionName, name))
+	// The SDK silently ignores what it does not understand, so look at the file's text for signs of a mistake. If the profile
+	// names an existing services section, the flaws of that section count too. A profile without an endpoint was probably meant
+	// to have one if the file has a services section for it, or if one of its settings resembles an address.
 	switch {
 	case p.ExpectsAddresses && !errors.Is(servicesFlaw, awsconfig.ErrNoSection):
 		flaw = cmp.Or(flaw, servicesFlaw)

@@ -45,10 +45,13 @@ const (
 	AnyOrder              // none
 )
 
-// Put puts records into a stream through a fixed number of lanes. All records of a partition key go through one lane
-// (put_lane.go). A retry keeps their order. It duplicates no record, unless the endpoint has stored one that it reported as
-// failed. If a lane can't be sure of that (put_call.go), the put stops, and names the records that are in doubt or not
-// stored (put_report.go).
+// Put puts records into a stream. One goroutine reads the input and distributes the records over a fixed number of lanes. A lane
+// is a queue with its own goroutine, which has one call in flight (put_lane.go). With KeyOrder, all records of a partition key
+// go through the same lane.
+//
+// A retry keeps the order of the records. It duplicates no record, unless the endpoint has stored one that it reported as
+// failed. A record is in doubt if it may or may not be stored, as after a lost response. If a lane can't safely resolve that
+// doubt (put_call.go), the put stops, and names the records that are in doubt or not stored (put_report.go).
 //
 // The queues are bounded: the reader waits for the slowest lane.
 type Put struct {
@@ -58,7 +61,7 @@ type Put struct {
 	Order       Order
 	Batch       int           // maximum number of records in one PutRecords
 	Concurrency int           // number of lanes
-	GiveUpAfter time.Duration // for the first record of a lane; 0: no limit
+	GiveUpAfter time.Duration // how long a lane retries its oldest record; 0: no limit
 	Progress    io.Writer     // a terminal for the progress line; other writers get nothing
 	Problems    io.Writer     // gets a line for each warning and each refused record
 	// WaitsForEndpoint makes AwaitStream retry during an outage. Otherwise the user soon hears of a wrong endpoint.
@@ -80,7 +83,7 @@ type Put struct {
 	feed        sync.Mutex
 	last        queued // the last record that was read, without its data
 	read        int64  // records
-	sharesLines bool   // a line has had several records
+	sharesLines bool   // some line has had several records, so messages must also give record numbers
 
 	mu    sync.Mutex
 	n     PutSummary
@@ -100,7 +103,8 @@ type queued struct {
 	hasFailed bool
 }
 
-// weight returns the room that a record takes. Small records take none, because the queues' lengths bound them.
+// weight returns how many bytes of Put.room a record takes: its size, rounded down to a multiple of 4 KiB. So a small record
+// takes none and skips the semaphore. The lengths of the queues bound the memory of such records.
 func weight(data []byte) int64 { return int64(len(data)) &^ (4<<10 - 1) }
 
 // address returns the stream as the API takes it: one of the results is nil.
@@ -214,11 +218,13 @@ func (p *Put) Run(ctx context.Context, read func(yield func(input.Record) bool) 
 	defer stop()
 	sending, stopSending := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopSending()
+	// sending outlives reading by stopGrace, so that the lanes can finish the records that they have.
 	defer context.AfterFunc(reading, func() {
 		_ = wait.For(sending, stopGrace) // fails if the lanes have ended
 		stopSending()
 	})()
 	p.stop, p.began, p.laneSeed = stop, time.Now(), maphash.MakeSeed()
+	// The room holds the largest record, and two requests for each lane: one in flight and the next one.
 	p.room = semaphore.NewWeighted(MaxRecord + 2*maxRequest*int64(p.Concurrency))
 	defer text.Progress(p.Progress, p.progress)()
 	var lanes sync.WaitGroup
@@ -299,7 +305,7 @@ func (p *Put) sendToLane(reading context.Context, r queued) bool {
 		n = maphash.String(p.laneSeed, r.Key)
 	}
 	in := p.lanes[n%uint64(len(p.lanes))].in
-	if len(in) < cap(in) { // there is no other sender, and a select costs twice as much
+	if len(in) < cap(in) { // only this goroutine sends, so the send can't block; a select would cost twice as much
 		in <- r
 		return true
 	}

@@ -25,7 +25,8 @@ import (
 // orderedPutsHeader asks a gateway for its guarantees, and confirms them in the response. See gateway/kinesis/ordered.go.
 const orderedPutsHeader = "Shardstream-Ordered-Puts"
 
-// repeatWithin is how long a call in doubt may be repeated. The margin covers the time that an attempt spends in the gateway.
+// repeatWithin is how long after its first unclear attempt a call may be retried. Brokers deduplicate a retry only within
+// stream.RepeatWindow. The margin of 20 seconds covers the time that an attempt spends in the gateway.
 const repeatWithin = stream.RepeatWindow - 20*time.Second
 
 const (
@@ -40,10 +41,11 @@ var errRepeatsExpired = errors.New("the endpoint no longer deduplicates the call
 
 // guarantees holds what an endpoint has promised for puts. AWS promises nothing.
 type guarantees struct {
-	// deduplicates means that a call can be repeated under its invocation id. It stays set, because a response without the
-	// header comes from a proxy or from a gateway in front of the same brokers.
+	// deduplicates means that a call which is retried with the same invocation id and body is stored once. Once set, it stays
+	// set: a later response without the header comes from a proxy, or from another gateway in front of the same brokers.
 	deduplicates atomic.Bool
-	// keepsOrder means that a shard stores a record only if it stores the call's earlier records for it.
+	// keepsOrder means that a shard stores a record only if it stores the call's earlier records for that shard. A successful
+	// response without the header clears it.
 	keepsOrder atomic.Bool
 }
 
@@ -65,7 +67,8 @@ func (g *guarantees) ask(o *kinesis.Options) {
 	})
 }
 
-// An outcome is what put knows about a record.
+// An outcome is what put knows about a record. The order of the values matters: doubtAll raises notStored to inDoubt, but never
+// lowers stored.
 type outcome uint8
 
 const (
@@ -74,10 +77,14 @@ const (
 	stored
 )
 
-// A putCall is one call of the SDK, whose attempts share an invocation id and a body. It is the call's HTTP client and
-// its retryer, so that it sees each attempt and decides about the next. It sets the outcomes of its records.
+// A putCall is one call of the SDK, whose attempts share an invocation id and a body. It is the call's HTTP client and its
+// retryer, so that it sees each attempt and decides about the next. It sets the outcomes of its records:
+//   - An attempt that could not connect, or whose status is from 400 to 499, has stored nothing, and changes no outcome.
+//   - After a lost response or a status of 500 or above, all records that are not known to be stored are in doubt.
+//   - A response with status 200 has a result for each record: see settle.
 //
-// An attempt that leaves a record in doubt is repeated only if the endpoint deduplicates the call.
+// While a record is in doubt, the call is retried only if the endpoint deduplicates it, and only for repeatWithin. A new call
+// would have a new invocation id, and could store the record twice.
 type putCall struct {
 	aws.Retryer
 	next       kinesis.HTTPClient
@@ -124,7 +131,7 @@ func (c *putCall) send(ctx context.Context, p *Put, body []byte, o *outage) (err
 	return err
 }
 
-// Do makes an attempt. It consumes a successful response, and gives the SDK an empty one.
+// Do makes an attempt. It decodes a successful response itself, and gives the SDK an empty JSON object instead.
 func (c *putCall) Do(r *http.Request) (*http.Response, error) {
 	began := time.Now()
 	deadline := began.Add(c.timeout)
@@ -136,6 +143,7 @@ func (c *putCall) Do(r *http.Request) (*http.Response, error) {
 	}
 	ctx, cancel := context.WithDeadline(r.Context(), deadline)
 	defer cancel()
+	// connecting is true while the transport waits for a connection. An error in that phase leaves no record in doubt.
 	var connecting atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn: func(string) { connecting.Store(true) },
@@ -175,7 +183,12 @@ func (c *putCall) exchange(r *http.Request) (*http.Response, []byte, error) {
 	return response, body, err
 }
 
-// settle applies the results of a response with status 200. It fails if they leave a record in doubt.
+// settle applies the results of a response with status 200. It returns an error if they leave a record in doubt, so that the SDK
+// asks IsErrorRetryable about another attempt.
+//
+// A record that an earlier attempt has stored stays stored. Throttling and KMS errors mean that the record is not stored, so the
+// lane sends it in a new call. Other errors leave the record in doubt, unless they are temporary and the endpoint does not
+// deduplicate. The lane then sends the record again, as AWS advises, and warns of a possible duplicate.
 func (c *putCall) settle(response *http.Response, body []byte) (doubt error) {
 	c.refusal = nil
 	allAreStored := response.Header.Get(orderedPutsHeader) == "true" && string(body) == minimalResponse

@@ -26,7 +26,8 @@ const (
 	cborMap   = 5 << 5
 )
 
-// appendPutRecords appends a request of PutRecords in CBOR.
+// appendPutRecords appends a request of PutRecords in CBOR. Its structure is that of the JSON request: {StreamName or StreamARN,
+// Records: [{PartitionKey, Data}]}.
 func appendPutRecords(b []byte, p *Put, records []*queued) []byte {
 	field := "StreamName"
 	if _, arn := p.address(); arn != nil {
@@ -47,7 +48,8 @@ func appendPutRecords(b []byte, p *Put, records []*queued) []byte {
 
 func appendText(b []byte, s string) []byte { return append(appendHead(b, cborText, len(s)), s...) }
 
-// appendHead appends the type and the length of an item.
+// appendHead appends the type and the length of an item. The first byte has the major type in its upper 3 bits. Its lower 5 bits
+// are the length itself if that is below 24, or else say how many bytes of length follow: 24 stands for one, and 26 for four.
 func appendHead(b []byte, major byte, length int) []byte {
 	const oneByte, fourBytes = 24, 26
 	switch {

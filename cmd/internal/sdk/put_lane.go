@@ -59,7 +59,13 @@ func (l *lane) await(ctx context.Context) bool {
 	return true
 }
 
-// putFirst makes calls until the first pending record is stored or refused. Each call takes along the records that fit.
+// putFirst makes calls until the first pending record is stored or refused, so GiveUpAfter applies to each record anew. Each
+// call takes along the later records that fit.
+//
+// If the endpoint rejects a whole call because of one invalid record, putFirst reports that record, drops it, and continues with
+// the others. It does not do so while a record is in doubt, because the next call could store that record twice. Any other
+// failed call ends the lane. Records that a successful call has not stored, as under throttling, stay pending, and the next call
+// follows after a backoff.
 func (l *lane) putFirst(sending context.Context) error {
 	ctx, cancel := l.withGiveUp(sending)
 	defer cancel()
@@ -84,6 +90,7 @@ func (l *lane) putFirst(sending context.Context) error {
 		}
 		if call.refusal != nil {
 			o.failed(call.refusal)
+			// The call has made progress, so the shortest pause suffices.
 			if len(l.pending) > 0 && l.pending[0].index != first {
 				tries = 0
 			}
@@ -105,6 +112,7 @@ func (l *lane) call(ctx context.Context, o *outage) (*putCall, error) {
 		body = appendPutRecords(l.body[:0], l.Put, l.batch)
 	}
 	err := call.send(ctx, l.Put, body, o)
+	// Keep the buffer for the next call only if no request can still refer to it.
 	l.body = nil
 	if err == nil && call.attempts == 1 { // the transport may still read the body of a failed attempt
 		l.body = body
@@ -146,8 +154,9 @@ func (l *lane) selectBatch() {
 	}
 }
 
-// overtaker fails if the batch has stored a record after a failed one with the same key. That happens only if a
-// load balancer has passed the call to a gateway without the guarantee.
+// overtaker returns an error if the last call has stored a record although an earlier one with the same key has failed.
+// selectBatch puts such records in one batch only if the endpoint has promised to keep their order. So this happens only if a
+// load balancer has passed the call to a gateway without that guarantee.
 func (l *lane) overtaker() error {
 	if l.Order == AnyOrder {
 		return nil
@@ -189,7 +198,8 @@ func (l *lane) removeFinished(refused *queued) {
 	l.add(func(n *PutSummary) { n.Records, n.Empty, n.Bytes = n.Records+records, n.Empty+empty, n.Bytes+size })
 }
 
-// explain returns the error for a call that has failed. It wraps no cancellation, which must not pass for a requested stop.
+// explain returns the error for a call that has failed. It formats the cause with %v, because a wrapped context.Canceled would
+// look like a stop that the user has requested.
 func (l *lane) explain(ctx context.Context, call *putCall, o *outage, err error) error {
 	switch {
 	case errors.Is(ctx.Err(), context.Canceled):
@@ -209,6 +219,7 @@ func needsPutRecord(batch []*queued) bool {
 	return len(batch) == 1 && len(batch[0].Data)+len(batch[0].Key) > MaxRecord
 }
 
+// invalidData matches the record that a ValidationException names. Kinesis counts the records from 1.
 var invalidData = regexp.MustCompile(`'records\.(\d+)\.member\.data'`)
 
 // invalidRecord returns the index of the record that made Kinesis refuse a whole call, or -1. The other records may succeed

@@ -33,7 +33,8 @@ func (p *Put) refuse(at input.LineRange, err error) {
 // Warn reports a problem of the input that does not stop a record.
 func (p *Put) Warn(message string) { p.report("warning: " + message) }
 
-// warnOfRetry reports a failure now and then. Throttling only sets the pace of a large put.
+// warnOfRetry reports a failure at most once in warnEvery. It omits throttling, which is normal for a large put, and only slows
+// it down.
 func (p *Put) warnOfRetry(err error) {
 	if coded, ok := errors.AsType[codedError](err); ok && coded.code == throttled {
 		return
@@ -77,6 +78,7 @@ func (p *Put) reportUnfinished() {
 	left := map[outcome][]queued{}
 	for _, l := range p.lanes {
 		for _, r := range l.pending {
+			// The lane would have sent this record again, but the failed attempt may have stored it.
 			if r.hasFailed {
 				r.outcome = inDoubt
 			}

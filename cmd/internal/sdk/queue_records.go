@@ -79,16 +79,17 @@ func (q *Queue) Hide(ctx context.Context, r QueueRecord, d time.Duration) error 
 const (
 	// scanHold is how long a scan hides the dead letters that it has passed.
 	scanHold = 5 * time.Minute
-	// MaxScan bounds the dead letters of one scan. It is below the limit of records in flight, at
-	// which a queue would seem empty.
+	// MaxScan bounds the dead letters of one scan. It is below a queue's limit of records in flight. At that limit, receives
+	// return nothing, which the scan would take for the end.
 	MaxScan = 100_000
 )
 
-// ScanDeadLetters calls visit once for each visible dead letter until visit returns stop. It restores
-// the dead letters that visit selects, and returns their number.
+// ScanDeadLetters calls visit once for each visible dead letter until visit returns stop. It restores the dead letters that
+// visit selects, and returns their number.
 //
-// The API can't list dead letters. The scan receives them, which hides them, and makes them visible
-// again when it ends.
+// The API can't list dead letters. The scan receives them, which hides them for scanHold, and makes them visible again when it
+// ends. An empty response shows that the scan has seen them all. If a dead letter that the scan still holds comes again, its
+// hold has expired. The scan might then never get an empty response, so it fails.
 func (q *Queue) ScanDeadLetters(ctx context.Context, visit func(QueueRecord) (restore, stop bool)) (restored int, err error) {
 	seen := map[string]bool{}    // a restored record can become a dead letter again during the scan
 	held := map[string]*string{} // receipt handles by record id

@@ -43,8 +43,8 @@ type Search struct {
 	// Counts, if set, gets the matches instead of the output. Such a search can't be continued.
 	Counts *recordfilter.Histogram
 
-	// last is the last step whose matches are all printed. Only its cursor leads on, so a step that
-	// fails or is cancelled can be repeated.
+	// last is the last step whose matches are all printed. The token for Continue has the cursor of that step, so a continued
+	// search repeats a step that has failed or was cancelled.
 	last            searchAnswer
 	out             *printer
 	expired         uint64
@@ -52,7 +52,7 @@ type Search struct {
 	found           int64        // the matches of all steps up to last
 	answered        atomic.Bool  // the gateway has completed a step
 	response        bytes.Buffer // reused by the steps, whose results do not refer to it
-	saw             []string     // why nothing has matched
+	saw             []string     // the gateway's explanation of why nothing has matched
 	warnings        []string
 	status          atomic.Pointer[string] // the progress line
 }
@@ -86,7 +86,9 @@ func (s *Search) Continue(token string) error {
 	return nil
 }
 
-// token returns the argument of Continue: From, Until, the cursor and its order, separated by dots.
+// token returns the argument of Continue: From, Until, the cursor and its order, separated by dots. The times are Unix
+// milliseconds in base 36, or "_" if unset. The other two are opaque bytes from the gateway, in base64. An empty order is left
+// out.
 func (s *Search) token() string {
 	format := func(t time.Time) string {
 		if t.IsZero() {
@@ -130,6 +132,7 @@ func (s *Search) Run(ctx context.Context, w io.Writer) error {
 
 // incomplete returns an error if the search has passed over records that may have matched.
 func (s *Search) incomplete() error {
+	// A record that the gateway could not decode matters only if the search tests or counts its content.
 	looksInside := s.Counts != nil || cmp.Or(s.Key, s.Text, s.Regexp, s.Where, s.Pattern) != ""
 	switch {
 	case s.deletedBeforeMs != 0:
@@ -161,7 +164,8 @@ func isFile(w io.Writer) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// runSteps prints the matches of each step. offScreen means that they can't appear where the progress line is.
+// runSteps prints the matches of each step. offScreen means that the matches go to a file or are only counted, so the progress
+// line need not make way for them.
 func (s *Search) runSteps(ctx context.Context, offScreen bool) error {
 	s.status.Store(new("searching " + s.Stream))
 	stopProgress := s.drawProgress()
@@ -174,6 +178,8 @@ func (s *Search) runSteps(ctx context.Context, offScreen bool) error {
 	defer cancel()
 	cursor, order := s.last.Cursor, s.last.Order
 	fetcher.Go(func() { s.fetch(ctx, cursor, order, steps) })
+	// advanced is when a step last made progress. An unreadable shard ends the search only after GiveUpAfter without any
+	// progress, so the other shards are searched first.
 	advanced := time.Now()
 	for result := range steps {
 		answer := result.answer

@@ -13,12 +13,14 @@ import (
 // maxStepMatches is the most matches that a gateway returns in one step.
 const maxStepMatches = 10_000
 
-// decode reads a step's response, and reports whether it is valid. It reads the matches in place, because encoding/json
-// takes three times as long, and would double the time of an export.
+// decode reads a step's response, and reports whether it is valid. It scans the matches by hand, because encoding/json takes
+// three times as long, and would double the time of an export. Each other field goes through encoding/json, as an object with
+// only that field.
 func (a *searchAnswer) decode(body []byte) bool {
 	c := &jsonscan.Cursor{Rest: body}
 	for c.Open('{'); c.More(); {
 		if name := c.Next(); string(name) == `"records"` {
+			// Each match ends with a brace, so their count bounds the number of matches.
 			a.Records = make([]searchMatch, 0, min(bytes.Count(c.Rest, []byte("}")), maxStepMatches))
 			for c.Open('['); c.More(); {
 				a.Records = append(a.Records, decodeMatch(c))

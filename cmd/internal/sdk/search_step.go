@@ -37,6 +37,9 @@ type searchRequest struct {
 	CountBy  string   `json:"countBy,omitempty"`
 }
 
+// searchAnswer is the response to one step. Cursor and Order are opaque, and the next request returns both to the gateway.
+// Unreadable lists the shards that the step could not read, and Problem says why. PauseMs is how long to wait before the next
+// step.
 type searchAnswer struct {
 	Records                                         []searchMatch
 	Cursor, Order                                   []byte

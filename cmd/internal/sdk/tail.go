@@ -36,8 +36,12 @@ type Selection struct {
 // A Visitor gets a record with its sequence number. An error ends the tail or the search.
 type Visitor func(sequence string, r stream.Record) error
 
-// Tail prints the records of a stream. Each shard has its own goroutine, and all end before
-// Run returns.
+// Tail prints the records of a stream. Each shard that is being read has its own goroutine, and all end before Run returns.
+//
+// A split or a merge closes shards, the parents, and opens their children. A child's reader starts only when its ancestors are
+// read to the end, so the records of a partition key keep their order. With Last, the tail first finds and prints the newest
+// records (tail_last.go), and each shard then continues behind them. A tail fails if records are deleted before it has read them
+// (tail_gaps.go).
 type Tail struct {
 	Client   *kinesis.Client
 	Endpoint string // for messages
@@ -112,10 +116,12 @@ func (t *Tail) Run(ctx context.Context, w io.Writer) error {
 	if !t.JSON && !t.Quiet && text.IsTerminal(t.Log) {
 		fmt.Fprintf(t.Log, "reading %s; Ctrl-C stops\n", t.Stream)
 	}
+	// A sequence number is a position in one shard only. That shard's descendants are read from their beginning.
 	if from.Sequence != "" {
 		t.shards[shardOf(from)].from, from = from, TrimHorizon
 	}
 	if t.Last > 0 {
+		// printLast sets the position at which each open shard continues. Shards that appear later start at their beginning.
 		t.printLast(ctx, shards)
 		from = TrimHorizon
 	}
@@ -127,6 +133,7 @@ func (t *Tail) Run(ctx context.Context, w io.Writer) error {
 		t.mu.Unlock()
 		t.readers.Wait()
 	}
+	// The readers have ended, so the methods named Locked need no lock. A stop after Count records is no failure.
 	if err := context.Cause(ctx); err == nil {
 		t.explainEnd()
 	} else if !t.isFullLocked() {
@@ -160,8 +167,9 @@ func (t *Tail) hintLocked(hint string) {
 // now returns a time that the endpoint's clock has reached.
 func (t *Tail) now() time.Time { return time.Now().Add(t.skew) }
 
-// advanceLocked starts the reader of a wanted shard once its ancestors have expired or are read to the end. Other shards end with
-// their parents. from applies to shards without a position of their own.
+// advanceLocked moves the tail forward at a shard whose parents have all been passed (see tailShard.passed). It starts the
+// reader of a wanted shard. If the shard is not wanted, or is read to its end, advanceLocked marks it as passed and continues
+// with its children. from applies to shards without a position of their own.
 func (t *Tail) advanceLocked(ctx context.Context, s *tailShard, from values.StreamPosition) {
 	waits := slices.ContainsFunc(s.parents, func(index uint32) bool { return !t.lineage[index].passed })
 	if waits || s.passed {

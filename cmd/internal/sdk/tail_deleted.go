@@ -30,6 +30,7 @@ func (t *Tail) checkTimeRange(ctx context.Context) error {
 	}
 	header, _ := json.Marshal(r) // numbers always encode
 	var fields struct{ ShardstreamDeletedBeforeMs int64 }
+	// The call only carries the header, so one shard is enough.
 	in := &kinesis.ListShardsInput{StreamName: &t.Stream, MaxResults: new(int32(1))}
 	if _, err := callExtended(ctx, t.Client.ListShards, in, timeRangeHeader, string(header), &fields); err != nil {
 		return err

@@ -12,8 +12,9 @@ import (
 	"shardstream/stream"
 )
 
-// Export reads a range of the tail's stream, and passes each record to save as a line of an export.
-// It omits records that have expired since the comparison, and fails unless it reaches the end of the range.
+// Export reads a range of the tail's stream, and passes each record to save as a line of an export. The range comes from the
+// comparison of a mirror with its source (package mirrorcheck). Export omits records that have expired since that comparison,
+// and fails unless it reaches the end of the range.
 func (t *Tail) Export(ctx context.Context, r mirrorcheck.RecordRange, save func(line []byte) error) error {
 	from, err := values.SequencePosition(r.First)
 	if err != nil {

@@ -14,9 +14,10 @@ import (
 )
 
 const (
-	// shortPause is the time within which a reader that has caught up trusts the next page, if a check of each page would cost calls.
+	// shortPause applies where each check for a gap costs calls. A reader that had caught up at most this long ago, plus its
+	// poll interval, skips the check.
 	shortPause = 5 * time.Second
-	// safeOnAWS is an age below which AWS deletes no record.
+	// safeOnAWS is an age below which AWS deletes no record. Its shortest retention is 24 hours.
 	safeOnAWS = 23 * time.Hour
 )
 
@@ -29,15 +30,21 @@ func (t *Tail) isOnAWS() bool {
 	return endpoint == nil || awsEndpoint.MatchString(*endpoint)
 }
 
-// gapCheck detects records that were deleted before a shard's reader reached them, because the Kinesis API skips
-// them silently. A stream loses its oldest records first, so none is missing after a record that still exists.
+// gapCheck detects records that were deleted before a shard's reader reached them, because the Kinesis API skips them silently.
+// It has three ways to tell:
+//   - Shardstream numbers a shard's records 1, 2, 3, and sequence numbers contain that counter. If a page begins with the
+//     successor of the last record read, nothing is missing. This check is free.
+//   - Otherwise gapCheck reads the last record again. A stream loses its oldest records first, so if that record still exists,
+//     none is missing after it. This check costs calls, so mayHaveMissed limits it.
+//   - Before the first record, there is nothing to compare with. gapCheck then relies on the fields that a gateway adds to a
+//     page: see recordPage.trim.
 type gapCheck struct {
 	tail  *Tail
 	shard *tailShard
 	onAWS bool
 
 	start values.StreamPosition // the user's sequence number, until it is checked
-	// due is the Ordinal of the first record that the reader must get, or 0 if that is unknown.
+	// due is the ordinal, counted from 1 in the shard, of the first record that the reader must get, or 0 if that is unknown.
 	due uint64
 	readProgress
 }
@@ -56,11 +63,13 @@ type readProgress struct {
 
 func (t *Tail) newGapCheck(s *tailShard) *gapCheck {
 	g := &gapCheck{tail: t, shard: s, onAWS: t.isOnAWS()}
-	// The start and the end of a shard, and the place behind a record, have numbers that no record has.
+	// checkStart expects a record with the number of --from. So leave out the numbers that no record has: those of a shard's
+	// start, of its end, and of a place between two records.
 	n, err := stream.ParseSequence(s.from.Sequence)
 	if s.from == t.From && err == nil && !n.Behind && n.Counter != 0 && n.Counter != stream.MaxCounter {
 		g.start = s.from
 	}
+	// The shard was created after the tail began, so the reader must get all of its records.
 	if s.isNew && s.from == TrimHorizon {
 		g.due = 1
 	}
@@ -103,7 +112,8 @@ func (g *gapCheck) check(ctx context.Context, page *recordPage, from values.Stre
 	if n := len(page.Records); n > 0 {
 		g.last, g.lastShard, g.arrival = aws.ToString(page.Records[n-1].SequenceNumber), g.shard, arrivalOf(page.records[n-1])
 	}
-	// Only an empty page shows that a shard is open, unless a listing has.
+	// The reader has caught up only at the end of an open shard. If no listing has described the shard, a page with records does
+	// not tell whether it is closed. An empty page with a next iterator does.
 	isOpen := page.NextShardIterator != nil && !g.shard.isClosed() && (g.shard.SequenceNumberRange != nil || len(page.Records) == 0)
 	switch {
 	case isBehind || len(page.Records) >= int(g.tail.Limit):
@@ -119,11 +129,14 @@ func (g *gapCheck) hasMissedFirst(page *recordPage, from values.StreamPosition) 
 	switch {
 	case g.due != 0:
 		return page.trim.Ordinal > g.due
-	case g.shard.from == Latest && from != Latest: // after a failure, a time stands in for LATEST
+	// The reader has lost its iterator, and has replaced LATEST with the time at which it began (see dropIterator). A trim
+	// beyond that time may have deleted wanted records, unless Ordinal 1 shows that the shard has lost none.
+	case g.shard.from == Latest && from != Latest:
 		isTrimmedSince := page.trim.Ordinal > 1 && page.trim.BeforeMs > from.At.UnixMilli()
 		return page.trim.Skipped || isTrimmedSince
 	}
-	// Retention often passes a new iterator at the oldest record, and that is no loss.
+	// Skipped means that records at the iterator were deleted. That is a loss for a reader that began at the newest records. A
+	// reader that began at the oldest record has only asked for what is left, and retention often passes its new iterator.
 	startsWithNewest := g.shard.from == Latest || g.tail.Last > 0
 	return startsWithNewest && page.trim.Skipped
 }
@@ -143,8 +156,12 @@ func (g *gapCheck) checkStart(ctx context.Context, first string) (err error) {
 		"to read what is left, use --from trim-horizon --shard %s", shardOf(start))
 }
 
-// mayHaveMissed reports whether records can be missing before the record first, or before an empty page. A trim can delete
-// records at once, so even a reader that had caught up checks each record that it can check without a call.
+// mayHaveMissed reports whether the reader must check for a gap before a page. first is the sequence number of the page's first
+// record, or "" if it is empty.
+//
+// A reader that is behind checks every page, unless the records are too young for AWS to delete. A reader that had caught up
+// checks no empty page. It checks other pages if that is free, because a trim can delete even the newest records, and otherwise
+// only after a long pause.
 func (g *gapCheck) mayHaveMissed(first string) bool {
 	switch {
 	case g.last == "", g.onAWS && time.Since(g.arrival) < safeOnAWS:
@@ -177,6 +194,7 @@ func (g *gapCheck) continues(ctx context.Context, of *tailShard, previous, next 
 			return false, err
 		case len(page.Records) > 0:
 			exists := aws.ToString(page.Records[0].SequenceNumber) == previous
+			// Nothing was deleted, and yet the counters were not consecutive. So the free check does not work for this stream.
 			if exists && next != "" && of == g.shard {
 				g.sparse = true
 			}

@@ -22,6 +22,12 @@ import (
 // at the oldest record that the walk has seen, so windows leave no gaps and do not overlap. Windows
 // grow while they are empty. If a window has more records than its budget, the walk drops the window
 // and bisects it. All times are Unix milliseconds.
+//
+// For example, a walk reads the last second and finds nothing. It then reads the 8 seconds before that, and then the 64 seconds
+// before those. If that window is crowded, the walk reads only its newer part next.
+//
+// The walks of all shards add their records to one collection. Once that has enough records, its oldest one is the floor, and no
+// walk needs to go back further. A parent's walk starts after those of its children, because its records are older.
 const (
 	// MaxLast bounds the records that a tail keeps in memory.
 	MaxLast = 100_000
@@ -45,7 +51,7 @@ type ranked struct {
 	// order is the arrival time, or earlier if a later record of the shard or of its children has an
 	// earlier time. So wrong clocks do not reorder the records of a key.
 	order int64
-	back  int // how many records follow in the shard
+	back  int // how many selected records follow in the shard; it orders records with the same time
 }
 
 func compareRanked(a, b ranked) int {
@@ -112,6 +118,8 @@ func (t *Tail) printLast(ctx context.Context, shards []*tailShard) {
 			}
 			turns <- struct{}{}
 			defer func() { <-turns }()
+			// Skip a closed shard whose records are all too old. An open shard always needs a walk, which sets the position at
+			// which the tail follows it.
 			if w.shard.wanted && (w.order > all.floor() || !w.shard.isClosed()) {
 				if err := w.run(ctx, all); err != nil {
 					t.stop(err)
@@ -141,6 +149,9 @@ func (t *Tail) printLast(ctx context.Context, shards []*tailShard) {
 	}
 }
 
+// run walks back through the shard, and adds its newest records to all. It ends at the start of the shard, at From, at the
+// floor, or when the shard alone has enough records. Each round reads the window from start to end, and an accepted window's
+// start becomes the next end.
 func (w *walk) run(ctx context.Context, all *newest) error {
 	t := w.tail
 	end := t.now().UnixMilli()
@@ -156,8 +167,11 @@ func (w *walk) run(ctx context.Context, all *newest) error {
 		if crowded > 0 {
 			start = end - (end-crowded)/2
 		} else if floor > 0 && w.seen == 0 {
-			start = floor // most of such shards have nothing new enough, and one window shows that
+			start = floor // other shards have set the floor; one window usually shows that this shard has nothing newer
 		}
+		// A window reaches back no further than the floor, but covers at least 1 ms, unless From forbids that. A window of 1 ms
+		// can't be bisected, so it is read in full however many records it has. A window that reaches the shard's creation is
+		// the last one, and starts at the oldest record.
 		start = max(min(max(start, floor), end-1), earliest)
 		from, canShrink := values.StreamPosition{At: time.UnixMilli(start)}, start < end-1
 		if canShrink && start <= first.Created*1000 && crowded == 0 && earliest == 0 {
@@ -171,6 +185,7 @@ func (w *walk) run(ctx context.Context, all *newest) error {
 			crowded = max(start, arrivalOf(win.last).UnixMilli(), 1)
 			continue
 		}
+		// The tail later follows the shard from behind its newest record, or from the start of the empty windows.
 		if w.seen == 0 {
 			w.shard.from = from
 			if win.count > 0 {
@@ -181,6 +196,7 @@ func (w *walk) run(ctx context.Context, all *newest) error {
 		if from == TrimHorizon || start <= max(earliest, all.floor()) || w.found >= t.Last {
 			return nil
 		}
+		// The bisection ends when it has found records, or has covered the time up to the dropped records.
 		if win.count > 0 || start <= crowded {
 			crowded = 0
 		}
@@ -201,12 +217,13 @@ type window struct {
 	isCrowded   bool     // the window has more records than were read
 }
 
-// read reads from a position to the oldest record seen, or else to Until or the end of the shard.
-// The walk has seen all records from the time end.
+// read reads one window: from a position to the oldest record seen, or else to Until or the end of the shard. The walk has seen
+// all records from the time end on. With mayDrop, read stops early at a window that exceeds the budget, and marks it as crowded.
 func (w *walk) read(ctx context.Context, from values.StreamPosition, end int64, mayDrop bool) (win window, err error) {
 	t := w.tail
 	reader := t.newReader(w.shard, from)
 	for {
+		// The pages grow with the window, so that a large window that can't be dropped takes few calls.
 		limit := int32(min(max(w.budget(), 4*win.count), int(t.Limit)))
 		out, err := reader.next(ctx, limit)
 		if err != nil {

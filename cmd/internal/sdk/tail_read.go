@@ -84,8 +84,9 @@ func (r *shardReader) newIterator(ctx context.Context) (*string, error) {
 // oneAttempt leaves the retries to Tail.retry. A gateway can take seconds for each attempt.
 func oneAttempt(o *kinesis.Options) { o.RetryMaxAttempts = 1 }
 
-// skippedPast reports whether an empty page lies well after a time. AWS crosses a long pause in many
-// empty pages, whose MillisBehindLatest shows how far they are.
+// skippedPast reports whether an empty page shows that the reader is well past a time. Where a shard has had no records for
+// long, AWS returns many empty pages. The present minus MillisBehindLatest is then about the reader's position. That is an
+// estimate, so it must exceed the time by a minute.
 func (r *shardReader) skippedPast(out *recordPage, at time.Time) bool {
 	behind := time.Duration(aws.ToInt64(out.MillisBehindLatest)) * time.Millisecond
 	return len(out.Records) == 0 && !r.shard.isClosed() && behind > time.Minute && r.tail.now().Add(-behind).After(at.Add(time.Minute))

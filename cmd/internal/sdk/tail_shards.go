@@ -24,6 +24,8 @@ type tailShard struct {
 	// descends means that the shard is the one of the tail's sequence number, or comes from it.
 	descends bool
 	isNew    bool // the tail's first listing lacks it
+	// wanted means that the user's selection includes the shard. from is where its reader starts. started means that it has a
+	// reader already, or needs none.
 	wanted   bool
 	from     values.StreamPosition
 	started  bool
@@ -148,6 +150,8 @@ func (t *Tail) learnLocked(listed []types.Shard) {
 	}
 }
 
+// wants reports whether the selection includes a shard. A sequence number in From selects its shard and that shard's
+// descendants. The number of EndAt selects only its own shard.
 func (t *Tail) wants(s *tailShard) bool {
 	switch {
 	case t.From.Sequence != "" && !s.descends, t.end.Sequence != "" && *s.ShardId != shardOf(t.end):

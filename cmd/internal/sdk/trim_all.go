@@ -26,7 +26,8 @@ func TrimAll(ctx context.Context, client *kinesis.Client, name string, insecure 
 	if err != nil {
 		return err
 	}
-	// The endpoint's clock counts, but it tells only whole seconds.
+	// Arrival times come from the endpoint's clock, but its Date header has only whole seconds. So use the local clock, unless
+	// the two clearly differ. The extra millisecond includes the records that have arrived in this one.
 	now := time.Now()
 	if date, ok := middleware.GetServerTime(out.ResultMetadata); ok && now.Sub(date).Abs() > 2*time.Second {
 		now = date

@@ -122,6 +122,8 @@ func (f *benchTarget) measure(e *cli.Env, run measurement) error {
 	})
 }
 
+// measureUnasked opens the stream, runs a measurement and prints its result, without asking for confirmation. It then deletes a
+// stream that it has created, unless --keep is set.
 func (f *benchTarget) measureUnasked(e *cli.Env, run measurement) (err error) {
 	if err := f.Err(); err != nil {
 		return err

@@ -118,6 +118,7 @@ func (c *channelCreateCmd) Run(e *cli.Env, command *kong.Context) error {
 	if err != nil {
 		return err
 	}
+	// The Kinesis API has no field for a channel's starting position, so a tag carries it.
 	in := c.input(streamARN)
 	switch {
 	case from.Oldest:
@@ -249,7 +250,7 @@ func (c *channelUpdateCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	if c.Freshness == nil && c.Logging == nil { // the API needs a setting
+	if c.Freshness == nil && c.Logging == nil { // UpdateChannel needs at least one setting, so repeat the current freshness
 		c.Freshness = new(cli.AgeOf(channelRowOf(ch).Freshness))
 	}
 	in := &kinesis.UpdateChannelInput{}

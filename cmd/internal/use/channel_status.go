@@ -78,8 +78,11 @@ func channelRowOf(c *sdk.Channel) *channelRow {
 }
 
 // problem returns the channel's troubles except for its warning, or "". w is as for cli.Advice.
+//
+// Reason is a warning while the channel still delivers. In any other status, it says why the channel has failed, and comes
+// first, because even AWS reports it.
 func (r *channelRow) problem(w io.Writer) string {
-	if r.Reason != r.warning() { // every endpoint says why a channel has failed
+	if r.Reason != r.warning() {
 		return r.Reason
 	}
 	if r.Progress == nil {
@@ -89,7 +92,8 @@ func (r *channelRow) problem(w io.Writer) string {
 	return troublesLine(w, troubles)
 }
 
-// delay returns why a wait for the channel may have timed out, or "". The cause can be too recent to be a trouble.
+// delay returns why a wait for the channel may have timed out, or "". It falls back to the last error, because a recent failure
+// does not count as a trouble yet.
 func (r *channelRow) delay() string {
 	if p := r.Progress; p != nil && p.Failures > 0 {
 		return cmp.Or(r.Problem, p.Error)

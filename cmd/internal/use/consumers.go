@@ -41,11 +41,12 @@ func (f *consumerFlags) measure(e *cli.Env, name string) ([]*lag.Consumer, error
 	return cluster.Consumers(e, lag.Filter{Name: name, Stream: f.Stream})
 }
 
-// isMirror reports whether a consumer is a mirror. It has the name of its stream, which must not hide a function with that name.
+// isMirror reports whether a consumer is a mirror. A mirror is named after its stream. A search by name must look past it,
+// because a mapping's function may have the same name.
 func isMirror(n *lag.Consumer) bool { return n.Kind == lag.MirrorKind }
 
-// mappingsNamed returns the UUIDs of the mappings for which a function or a mapping's ARN stands. It returns none
-// if a consumer has that very name, or might have it.
+// mappingsNamed returns the UUIDs of the mappings that a function's name or a mapping's ARN selects. A consumer with exactly
+// that name takes precedence over a function. So it returns none if there is such a consumer, or if the list is incomplete.
 func (f *consumerFlags) mappingsNamed(e *cli.Env, name string) (ids []string) {
 	if _, id, isARN := strings.Cut(name, ":event-source-mapping:"); isARN && sdk.IsMappingID(id) {
 		return []string{id}
@@ -234,6 +235,8 @@ func (c *consumersRewindCmd) Run(e *cli.Env) error {
 	if err != nil {
 		return err
 	}
+	// The name is first tried as an application or a mapping's UUID. If the application's leases are still held, wait for them
+	// to expire. If there is no such application, try the name as a mapping's function or ARN.
 	plan, err := c.plan(e, to)
 	if isInUse(err) && !sdk.IsMappingID(c.Name) {
 		if err = c.awaitLeases(e, to, err); err == nil {

@@ -7,8 +7,9 @@ import (
 	"shardstream/cmd/internal/sdk"
 )
 
-// excuseDenied takes the error of the wait for a new resource. It turns a missing right to describe into a warning,
-// because a script that repeats the command after a failure would create a second mapping, or fail again.
+// excuseDenied filters the error of the wait for a resource that was just created. If the key only lacks the permission to
+// describe the resource, it prints a warning and returns nil. After a failure, a script would repeat the command, and create a
+// second mapping or fail on the taken name.
 func excuseDenied(e *cli.Env, kind string, err error) error {
 	if sdk.CallCode(err) != "AccessDeniedException" {
 		return err

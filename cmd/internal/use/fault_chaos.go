@@ -21,7 +21,8 @@ import (
 type faultChaosCmd struct {
 	StreamName string  `arg:"" name:"stream" help:"Name or ARN of the stream."`
 	Seed       *uint32 `env:"-" placeholder:"N" help:"The same seed and --for give the same schedule (default: a random seed)."`
-	// The gateway remembers the counts of more faults than the longest schedule has.
+	// The upper limit of For keeps a schedule shorter than the gateway's list of ended faults, from which the report takes its
+	// counts.
 	For            time.Duration `default:"1m" env:"-" want:"1s to 1h" help:"How long the schedule lasts."`
 	ExitWithParent bool          `env:"-" help:"End the faults and stop when the process that started this one ends, even if it is killed."`
 	connect.EndpointFlags

@@ -172,11 +172,12 @@ func (c *mappingCreateCmd) input(source arn.ARN, from values.StreamPosition) *la
 // noLimit stands for unlimited retries or an unlimited record age in Lambda's API.
 const noLimit = -1
 
-// failureARN returns the ARN for a value of --on-failure, or "" if that is empty.
+// failureARN returns the ARN for a value of --on-failure, or "" if that is empty. A stream's name becomes the ARN of an SQS
+// queue, which Lambda's API accepts as a destination. A gateway writes to the stream with that queue's name.
 func failureARN(to string, source arn.ARN) string {
 	if bucket, ok := strings.CutPrefix(to, "s3://"); ok {
 		to = arn.ARN{Partition: source.Partition, Service: "s3", Resource: bucket}.String()
-	} else if to != "" && !arn.IsARN(to) { // a gateway writes to the stream with the queue's name
+	} else if to != "" && !arn.IsARN(to) {
 		source.Service, source.Resource = "sqs", to
 		to = source.String()
 	}

@@ -90,12 +90,15 @@ func (c *PutCmd) Run(e *cli.Env, command *kong.Context) error {
 	if err != nil {
 		return err
 	}
+	// The user has chosen no format. With the empty format, the reader takes lines, but refuses input that looks like another
+	// format.
 	if in.Format == input.Lines && cli.OriginOf(command, "format").Rank == cli.ByDefault {
 		if i := slices.IndexFunc(c.Files, hasTableName); i >= 0 {
 			return cli.Usagef("%s is named as a table: --format csv puts each row as a JSON object, and --format lines puts each line as it is", c.Files[i])
 		}
 		in.Format = ""
 	}
+	// Any --skip-lines, even 0, turns off the search for a title above the header.
 	in.Table.HasNoTitle = cli.OriginOf(command, "skip-lines").Rank != cli.ByDefault
 	if c.DryRun {
 		return c.dryRun(e, in)
@@ -113,7 +116,7 @@ func (c *PutCmd) Run(e *cli.Env, command *kong.Context) error {
 	}
 	p.WaitsForEndpoint = readsPipe(in.Files, e.Stdin)
 	if p.WaitsForEndpoint && cli.OriginOf(command, "give-up-after").Rank == cli.ByDefault {
-		p.GiveUpAfter = 0 // nobody can read the lines of a pipe again
+		p.GiveUpAfter = 0 // never give up, because the lines from a pipe could not be read a second time
 	}
 	if err := p.AwaitStream(e.Ctx, c.creation()); e.Ctx.Err() != nil {
 		return fmt.Errorf("%w before the first record", sdk.ErrInterrupted)
@@ -125,7 +128,7 @@ func (c *PutCmd) Run(e *cli.Env, command *kong.Context) error {
 		p.Order = sdk.AnyOrder
 	case hasKeyOption, c.Format == input.Export:
 		p.Order = sdk.KeyOrder
-	default: // only equal records have the same key
+	default: // the key is a hash of the data, so only identical records share a key, and their order does not matter
 		p.Order = sdk.AnyOrder
 	}
 	if p.Shards == 1 && c.keyFlags == (keyFlags{}) && cli.OriginOf(command, "concurrency").Rank == cli.ByDefault {

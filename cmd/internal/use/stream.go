@@ -1,6 +1,18 @@
 // Package use has the commands that work with streams and their records, consumers, queues, channels and mappings.
 //
-// They check flags and print results. Package sdk makes their calls to a gateway.
+// They check flags and print results. Package sdk makes their calls to a gateway. Each command is a struct that the kong library
+// fills from the command line: its tags define the flags, Help returns the long help, and Run runs it.
+//
+// These terms recur:
+//   - A queue hands a stream's records to workers. A channel writes them to a bucket or a table. A mapping (event source
+//     mapping) calls a function with them. A dead letter is a record on which a queue or a channel has given up.
+//   - A trouble (lag.Trouble) is a problem that the cluster has found in a consumer, with advice.
+//   - A loss is a side effect that the user must accept by name with --accept-loss (see package loss).
+//   - A mirror is a read-only copy of a stream at another site. Its promotion makes it writable, and starts its standby
+//     consumers.
+//   - A fenced stream rejects puts, so that another site can take over.
+//   - A kept stream is deleted, but the cluster keeps it for a while, so that it can be undeleted.
+//   - A replacement deletes a stream, and gives its name to a new mirror. An undo reverses that, and deletes the mirror.
 package use
 
 import (

@@ -107,9 +107,10 @@ type keptFlags struct {
 	ID uint64 `name:"id" env:"-" placeholder:"ID" help:"The stream's id, instead of its name or if several deleted streams have the name. 'shardstream stream list --deleted' shows the ids."`
 }
 
-// find returns a view, and its kept streams that have the name and the id; an empty name matches all. It fails
-// if there is none, or if there are several and several is false. With replaced, it prefers the
-// stream that the name's current holder has replaced.
+// find returns a view, and the kept streams in it that match name and --id. An empty name and the id 0 match all. It fails if no
+// stream matches, or if more than one does and several is false.
+//
+// replaced is for an undo. If the live stream with the name has replaced one of the matches, find then returns only that match.
 func (f *keptFlags) find(e *cli.Env, name string, several, replaced bool) (*health.View, []*metadata.Stream, error) {
 	v, err := f.View(e.Ctx)
 	if err != nil {
@@ -181,6 +182,7 @@ func (c *streamUndeleteCmd) Run(e *cli.Env) error {
 		return err
 	}
 	name = cmp.Or(name, found[0].Deletion.Name)
+	// A stream that a replacement or its undo has deleted needs more checks before it takes its name back.
 	if found[0].Deletion.Replacement != nil && name == found[0].Deletion.Name {
 		if err := c.confirmUndo(e, v, found[0]); err != nil {
 			return err

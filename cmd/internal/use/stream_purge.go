@@ -60,8 +60,12 @@ func (c *streamPurgeCmd) Run(e *cli.Env) error {
 	return nil
 }
 
-// purgeLosses returns a loss for each stream that a replacement or its undo has deleted, and that may have the only copy of records.
-// Users have deleted all other streams by name.
+// purgeLosses returns a loss for each stream that may have the only copy of records, and was deleted as a side effect. A stream
+// that a user has deleted by name needs no further consent. Deletion.Replacement tells the cases apart:
+//   - It is nil if a user has deleted the stream.
+//   - It has a StreamId if a mirror has replaced the stream. The purge is safe once that mirror has caught up.
+//   - It is empty if the stream is such a mirror, which an undo has deleted. The purge is safe if the live stream with its name,
+//     the holder, has all of its records.
 func purgeLosses(ctx context.Context, v *health.View, streams []*metadata.Stream) (losses []loss.Loss) {
 	for _, s := range streams {
 		title := fmt.Sprintf("deleted stream %s (id %d)", s.Deletion.Name, s.Id)

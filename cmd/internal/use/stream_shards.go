@@ -33,6 +33,7 @@ func (c *streamScaleCmd) Run(e *cli.Env) error {
 	if c.Shards < 1 || c.Shards > 10_000 {
 		return cli.Usagef("%d: want 1 to 10000 shards", c.Shards)
 	}
+	// Any value that is not empty makes showOrSet run the change.
 	return c.showOrSet(e, "scale", func(s *sdk.Stream) error {
 		return s.Scale(e.Ctx, c.Shards, func(from, to int32) {
 			fmt.Fprintf(e.Stderr, "scaling from %d to %s\n", from, text.Plural(int(to), "shard"))

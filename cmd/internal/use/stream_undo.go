@@ -20,12 +20,18 @@ import (
 // countTimeout limits the comparison of a replaced stream with its mirror.
 const countTimeout = time.Minute
 
-// confirmUndo returns an error if the return of a replaced stream would hide records or lift restrictions, and the user does not accept that.
+// confirmUndo returns an error if the return of a replaced stream would hide records or lift restrictions, and the user does not
+// accept that.
+//
+// old is the deleted stream, and holder is the live stream that has its name. An undo deletes the holder, so the records that
+// only the holder has become hidden. The brokers allow that only with --undo-replace, only for the stream that has replaced old,
+// and only while that stream accepts no puts: it is still a mirror, or it is fenced. If the name is free, nothing is deleted.
 func (c *streamUndeleteCmd) confirmUndo(e *cli.Env, v *health.View, old *metadata.Stream) error {
 	holder, replacementID := v.Meta.StreamByName(old.Deletion.Name), old.Deletion.GetReplacement().GetStreamId()
 	switch {
 	case holder == nil:
 		return nil
+	// An empty Replacement marks the mirror that an earlier undo has deleted.
 	case replacementID == 0:
 		return fmt.Errorf("the replacement of stream %s is already undone, and the deleted stream is its mirror. To read the mirror's records, %s",
 			holder.Name, recoveryAdvice(old, holder.Name))
@@ -79,13 +85,15 @@ func countText(count uint64, err error) string {
 // undoLosses says which records an undo hides, and how to keep them. It returns nothing if the old stream has them all.
 func undoLosses(ctx context.Context, v *health.View, old, mirror *metadata.Stream) []loss.Loss {
 	hidden, err := countOnlyIn(ctx, v, mirror, old)
+	// The user accepts the loss by its name, which is normally the number of records. A number that still changes could never be
+	// confirmed, so a mirror that still copies gets a fixed name.
 	name := strconv.FormatUint(hidden, 10)
 	switch {
 	case err != nil:
 		name = loss.Unchecked
 	case hidden == 0:
 		return nil
-	case mirror.Mirror != nil: // the count grows while the mirror copies
+	case mirror.Mirror != nil:
 		name = "hidden"
 	}
 	returned := countText(countOnlyIn(ctx, v, old, mirror))
@@ -102,7 +110,8 @@ func undoLosses(ctx context.Context, v *health.View, old, mirror *metadata.Strea
 		mirror.Name, countText(hidden, err), returned, state, alternative)}
 }
 
-// recoveryAdvice says how to bring back the mirror that an undo deletes.
+// recoveryAdvice says how to bring back the mirror that an undo deletes. It shortens the name, so that the suffix fits within
+// the limit of 128 characters.
 func recoveryAdvice(mirror *metadata.Stream, name string) string {
 	return fmt.Sprintf("run 'shardstream stream undelete --id %d --as %.120s-mirror', export them, and remove that copy", mirror.Id, name)
 }

@@ -81,7 +81,8 @@ func (c *TailCmd) start() string {
 	return cmp.Or(c.From, "latest")
 }
 
-// read runs the tail. command is its name in messages, and visit, if set, counts a JSON field.
+// read runs the tail. command is its name in messages. visit is set only for search --count-by, and then gets each JSON value
+// instead of the output.
 func (c *TailCmd) read(e *cli.Env, command string, visit sdk.Visitor) (err error) {
 	t := &sdk.Tail{
 		Endpoint: c.Endpoint, Last: c.Last, NoFollow: c.NoFollow, Deaggregate: c.Deaggregate, Gunzip: c.Gunzip,
@@ -118,6 +119,7 @@ func (c *TailCmd) read(e *cli.Env, command string, visit sdk.Visitor) (err error
 		ctx = e.UntilOutputCloses()
 	}
 	err = c.connectAndRun(ctx, t, e.Stdout)
+	// Ctrl-C or a closed output is the normal end of a tail without a limit. Any other tail is then incomplete, and fails.
 	wasInterrupted := ctx.Err() != nil && (errors.Is(err, context.Cause(ctx)) || errors.Is(err, context.Canceled))
 	switch {
 	case !wasInterrupted:
@@ -204,6 +206,7 @@ func (f selectionFlags) selection(conditions conditionFlags, start string, from 
 	if err != nil {
 		return s, cli.Usagef("--until %s: %v", f.Until, err)
 	}
+	// A day without a time is ambiguous, except in "--from yesterday --until today", which can only mean all of yesterday.
 	if values.IsDay(f.Until) && (values.Word(start) != "yesterday" || values.Word(f.Until) != "today") {
 		return s, cli.Usagef("--until %s can mean the start or the end of that day: write %sT00:00 or %[2]sT23:59:59.999",
 			f.Until, s.Until.Format(time.DateOnly))

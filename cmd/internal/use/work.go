@@ -87,10 +87,12 @@ func (c *WorkCmd) Run(e *cli.Env) error {
 	if !c.UntilEmpty {
 		fmt.Fprintf(e.Stderr, "waiting for records of %s; Ctrl-C lets running commands finish, a second Ctrl-C kills them\n", *q.QueueName)
 	}
-	// Ctrl-C also ends the reader of a pipe. The worker must still acknowledge its last records.
+	// The worker stops at a signal, or when its output closes. The commands share that output, and would fail for each record
+	// without it. Ctrl-C also ends the reader of a pipe, so the process first makes itself survive a closed output. Only then
+	// does it stop the worker, which must still acknowledge its last records.
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
-	wanted := e.UntilOutputCloses() // the commands share the output, and would fail for each record without it
+	wanted := e.UntilOutputCloses()
 	defer context.AfterFunc(wanted, func() {
 		cli.SurviveClosedOutput()
 		stop()

@@ -39,7 +39,7 @@ func (c *Command) Handle(ctx context.Context, r sdk.QueueRecord) error {
 	defer stdin.Close()
 	cmd := exec.CommandContext(ctx, c.Args[0], c.Args[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, c.Stdout, c.Stderr
-	// With the prefix SHARDSTREAM_, these variables could set flags of a nested shardstream command.
+	// The names lack the prefix SHARDSTREAM_, with which they could set flags of a nested shardstream command.
 	cmd.Env = append(os.Environ(),
 		"RECORD_ID="+*r.RecordId,
 		"RECORD_KEY="+strings.ReplaceAll(aws.ToString(r.PartitionKey), "\x00", "\uFFFD"), // exec refuses NUL
@@ -58,6 +58,7 @@ func (c *Command) Handle(ctx context.Context, r sdk.QueueRecord) error {
 	case status == 0:
 		c.succeeded.Store(true)
 		return nil
+	// After one success, the program evidently exists, so these statuses count as an ordinary failure of the record.
 	case (status == 126 || status == 127) && !c.succeeded.Load():
 		return fmt.Errorf("%w: %w, which a shell returns if a program is missing or not executable", ErrCannotRun, err)
 	}

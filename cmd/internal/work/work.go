@@ -34,7 +34,7 @@ const (
 // ErrCannotRun means that the command would fail for every record. It stops the worker.
 var ErrCannotRun = errors.New("can't run the command")
 
-// Queue is the part of queue.Queue that a Worker uses.
+// Queue is the part of sdk.Queue that a Worker uses.
 type Queue interface {
 	Receive(ctx context.Context, limit int, wait, visibility time.Duration) ([]sdk.QueueRecord, error)
 	CheckReadable(context.Context) error
@@ -139,6 +139,9 @@ func (w *Worker) receive(ctx context.Context) []sdk.QueueRecord {
 	if w.UntilEmpty {
 		poll = time.Second
 	}
+	// With UntilEmpty, the worker stops when a receive returns nothing and checkEmpty then finds nothing left. doubt means that
+	// the previous check has failed. One more receive must then come back empty, because an unreadable shard may have returned
+	// between the last receive and the check.
 	for doubt := false; ctx.Err() == nil; {
 		running, slow := w.state()
 		limit := min(w.Concurrency-running, sdk.MaxQueueBatch)
@@ -156,7 +159,7 @@ func (w *Worker) receive(ctx context.Context) []sdk.QueueRecord {
 				w.callFailed("receive all records", err)
 				doubt = true
 			} else if doubt {
-				doubt = false // a shard may have returned since the receive
+				doubt = false
 			} else {
 				w.stop()
 			}
@@ -165,8 +168,9 @@ func (w *Worker) receive(ctx context.Context) []sdk.QueueRecord {
 	return nil
 }
 
-// checkEmpty returns an error if the queue may have more records, although a receive got none. A worker that has
-// failed waits for no records in flight, because it would use up the deliveries of its own failures.
+// checkEmpty returns an error if the queue may have more records, although a receive got none. After a failed delivery, it
+// ignores the records in flight. They include the failed record, and a worker that waited for it would retry it until it became
+// a dead letter.
 func (w *Worker) checkEmpty(ctx context.Context) error {
 	w.mu.Lock()
 	hasFailed := w.counts.Failed > 0
@@ -226,6 +230,7 @@ func (w *Worker) hold(ctx context.Context, r sdk.QueueRecord) error {
 		}
 		result <- err
 	}()
+	// Extend the timeout after a third of it, which leaves time to retry a failed call.
 	for next := w.Visibility / 3; ; {
 		select {
 		case err := <-result:
@@ -282,8 +287,9 @@ func (w *Worker) finish(r sdk.QueueRecord, acknowledged bool) {
 		w.failures, w.pause = 0, 0
 	} else {
 		w.counts.Failed++
-		// Bad records come back together. If the command has ever succeeded, their retries must not
-		// delay the good records.
+		// failures decides when the worker slows down (see slowAfter). The retries of a few bad records arrive together, and
+		// would look like a broken command. So a failed retry counts only if the command has never succeeded, or if the worker
+		// is slow already.
 		if *r.ReceiveCount == 1 || w.counts.Acknowledged == 0 || w.failures >= slowAfter {
 			w.failures++
 		}

@@ -19,8 +19,8 @@ import (
 	"shardstream/gateway/delivery/mirrors"
 )
 
-// core is all of a gateway except its connections and its metrics. A reset replaces the core as a
-// whole, so whatever a feature remembers belongs here.
+// core is all of a gateway except its connections and its metrics. A reset, with which tests erase all data of `shardstream
+// dev`, replaces the core as a whole. So whatever a feature remembers belongs here.
 type core struct {
 	service  *operation.Service
 	console  *console.Console     // nil with Config.NoConsole
@@ -85,7 +85,8 @@ func startAudit(s *operation.Service) *audit.Log {
 	return audit.Start(audit.Config{Sink: sink, Gateway: s.Config.Name, Now: s.Clock.Now, Logger: s.Log, Dropped: s.Metrics.AuditDropped})
 }
 
-// close writes the rest of the audit log and of the usage, and waits for the core's goroutines. Its tasks must have been ended.
+// close writes the rest of the audit log and of the usage, and waits for the core's goroutines. The caller must first have
+// cancelled them, with c.end or Gateway.drain.
 func (c *core) close() {
 	if c.service.Audit != nil {
 		c.service.Audit.Close(c.service.Config.RequestTimeout)

@@ -45,8 +45,8 @@ func families(plan memplan.Gateway, destinations func() *deliveryroles.Set) []op
 type Gateway struct {
 	*transport.Server
 
-	// Requests hold gate for reading while they use the core. A reset holds resetting, and also gate
-	// while it changes core and cfg.
+	// A reset replaces core and changes cfg (see reset.go). Requests hold gate for reading while they use either, and a reset
+	// holds it for writing while it changes them. resetting serializes resets with each other and with Shutdown.
 	gate      sync.RWMutex
 	resetting sync.Mutex
 	*core

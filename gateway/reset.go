@@ -44,12 +44,16 @@ func (g gated) Respond(r *transport.Request) transport.Reply {
 	return g.console.Respond(r)
 }
 
-// reset implements console.Console.Reset. Its caller is a request, and so holds the gate for reading.
+// reset implements console.Console.Reset. It replaces the core, and lets cfg.Reset erase the broker's data in between.
+//
+// Its caller is a request, and so holds the gate for reading. reset releases that lock first, because it would otherwise wait
+// for itself, and takes it again before it returns. It ends the old core's long polls and subscriptions before it locks the gate
+// for writing, so that it need not wait for them.
 func (g *Gateway) reset() (*operation.Service, error) {
 	g.gate.RUnlock()
 	g.resetting.Lock()
 	defer g.resetting.Unlock()
-	defer g.gate.RLock() // before the next reset can close the returned service
+	defer g.gate.RLock() // runs before resetting is unlocked, so the next reset can't close the returned service
 	if g.stopping.Load() {
 		return g.service, stream.Errorf(stream.Unavailable, "gateway.reset", "the node is stopping")
 	}
@@ -58,6 +62,7 @@ func (g *Gateway) reset() (*operation.Service, error) {
 	g.gate.Lock()
 	defer g.gate.Unlock()
 	old.close()
+	// Drop the metrics of all streams.
 	g.metrics.FollowStreams(old.service.Metacache.Load(), &metadata.View{})
 
 	err := g.cfg.Reset(&g.cfg)

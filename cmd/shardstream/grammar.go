@@ -33,7 +33,8 @@ func skipOtherCommands(args []string) kong.Option {
 	return kong.IgnoreFields(`^commandLine\.(` + strings.Join(slices.Delete(commands, own, own+1), "|") + `)$`)
 }
 
-// firstCommand returns the top-level command in args without parsing them, or "". Each flag before a command that runs has a value.
+// firstCommand returns the top-level command in args without parsing them, or "". It assumes that each flag before the command
+// has a value. Only flags such as --help and --version have none, and with those no command runs.
 func firstCommand(args []string) string {
 	for i := 0; i < len(args); i++ {
 		switch arg := args[i]; {

@@ -139,12 +139,15 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	if path == "dev" || path == "broker" || path == "gateway" {
 		relaxTimers()
 		dns.System.SetLogger(logger)
-		// A platform may set the variables for all its programs, so a mistake must not stop a node.
+		// A platform may set OpenTelemetry's environment variables for all its programs, so a mistake in them must not stop a
+		// node.
 		if tracer, err = tracing.Open(ctx, "shardstream-"+path, build.Short(), logger); err != nil {
 			logger.Warn("traces are off", "error", err)
 		}
 		defer tracer.Close()
 	}
+	// A broker that an operator has moved to a recovered cluster ends with ErrRestart. Its command then runs again in this
+	// process, with a new context and new metrics.
 	for again := true; again; again = errors.Is(err, broker.ErrRestart) {
 		life, end := context.WithCancel(ctx)
 		e := &cli.Env{

@@ -25,7 +25,8 @@ func stopInOrder(ctx context.Context, path string) (_ context.Context, release f
 	if !slices.Contains(orderly, group) && !slices.Contains(orderly, path) {
 		return ctx, release
 	}
-	// The commands of work share its output. If work went on without that output, they would fail for each record.
+	// The programs that work runs share its output, and would fail for each record without it. So work handles a closed output
+	// itself, by stopping.
 	if path != "work" {
 		cli.SurviveClosedOutput()
 	}

@@ -27,8 +27,8 @@ type authFlags struct {
 	Insecure           bool   `help:"Start even if other machines can reach a port that does not authenticate its clients."`
 }
 
-// open returns a function for the latest valid content of the credentials file. It
-// returns nil if requests are not authenticated.
+// open reads and watches the credentials file, and makes report follow its state. It returns a function for the file's latest
+// valid content, or nil if requests are not authenticated.
 func (f *authFlags) open(e *cli.Env, report *brokers.File) (func() *credentials.Set, error) {
 	switch {
 	case f.Auth == "none" && f.Credentials != "":
@@ -110,9 +110,10 @@ func logGains(e *cli.Env, path, who string, gains []string) {
 	}
 }
 
-// AfterApply refuses a server's setting that is empty in the environment or in the config file, if
-// its default has no limit. An unset variable in a template makes such settings. An empty flag is
-// the way to choose the default. kong calls AfterApply.
+// AfterApply refuses a security setting that is empty in the environment or in the config file. An unset variable in a template
+// produces such a value, and the server would silently fall back to a default that protects nothing. An empty flag on the
+// command line is taken as deliberate. Each setting below matters only if no other setting shows that the user has chosen its
+// effect. kong calls AfterApply.
 func (f *authFlags) AfterApply(ctx *kong.Context) error {
 	given, empty := make(map[string]bool), make(map[string]bool)
 	for _, flag := range ctx.Flags() {

@@ -271,12 +271,14 @@ func (c *BrokerCmd) secure(e *cli.Env, cfg *broker.Config) (err error) {
 				return err
 			}
 		}
+		// Even a loopback port would let local users bypass the gateway's access keys.
 		if c.GatewayListen != "" && c.Auth != "none" && !c.Insecure {
 			return cli.Usagef("--grpc-listen %s would let every user of this machine read all records without an access key: "+
 				"use --certs DIR with --tls-mode require, or accept that with --insecure", c.GRPCListen)
 		}
 	}
-	// A cluster that had --gossip-key-file before its move to TLS keeps its gossip encrypted.
+	// --gossip-key-file always requires encryption, so a cluster that had it before its move to TLS keeps its gossip encrypted.
+	// The key in --certs is new to such a move, so it is phased in with --tls-mode.
 	path, mode := c.GossipKeyFile, mtls.Require
 	if path == "" && c.Certs == "" {
 		return nil

@@ -24,7 +24,8 @@ type checkFlag struct {
 	StartupCheck bool `hidden:"" env:"-" help:"Check the settings and their files for 'version' and 'cluster install', and exit."`
 }
 
-// printReport completes a report, and prints it. It comes before the checks, because the operator can skip those.
+// printReport completes the report of a startup check, and prints it. It runs before the checks, because 'cluster install' needs
+// the report even if they fail and the operator skips them.
 func (f checkFlag) printReport(e *cli.Env, r cli.StartupReport, t *tlsFlags, g *gatewayFlags) error {
 	if !f.StartupCheck {
 		return nil

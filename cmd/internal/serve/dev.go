@@ -1,6 +1,10 @@
 // Package serve has the commands that run servers: dev, broker, gateway and playground.
 //
-// They turn flags into the Config structs of other packages, and start and stop the parts in order.
+// They turn flags into the Config structs of other packages, and start and stop the parts in order. Each command is a struct
+// that the kong library fills from the command line, the environment and the config file.
+//
+// With the hidden flag of checkFlag, a command runs its startup check: it validates its settings and their files, and exits
+// before it would serve, dial or write.
 package serve
 
 import (
@@ -109,7 +113,7 @@ func (c *DevCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	if err := ready.check(); err != nil {
 		return err
 	}
-	if !c.StartupCheck { // also if a later check fails, so that nobody takes the file for this run's
+	if !c.StartupCheck { // before the other checks, so that a failed start leaves no stale ready file
 		if err := ready.removeEarlier(); err != nil {
 			return err
 		}
@@ -138,7 +142,8 @@ func (c *DevCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 		return err
 	}
 	if c.Ephemeral {
-		// A variable or a key is no mistake: the container image sets one.
+		// Only the flag conflicts. A data directory in the environment or the config file is no mistake: the container image
+		// sets one.
 		if cli.OriginOf(command, "data-dir").Rank == cli.ByFlag {
 			return cli.Usagef("--ephemeral keeps no data, so it can't be used with --data-dir: remove one of them")
 		}
@@ -195,6 +200,7 @@ func (c *DevCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	if allowReset {
 		p.allowReset(func() (*broker.Broker, error) { return node.reset(ctx) })
 	}
+	// Deferred calls run in reverse, so the gateway stops first, then the admin port, and the broker last.
 	var a *adminPort
 	defer func() { a.close() }()
 	defer func() { err = errors.Join(err, p.close()) }()
@@ -212,6 +218,7 @@ func (c *DevCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 		}
 		c.banner(e.Stdout, p, grpcListener.Addr(), certificate, nodeID)
 	})
+	// A signal or the end of the parent process is a regular stop. Any other cause is a failure that was passed to stop.
 	if cause := context.Cause(ctx); err == nil && cause != context.Canceled && cause != context.Cause(e.Ctx) {
 		err = cause
 	}
@@ -241,7 +248,7 @@ func (c *DevCmd) checkTLSHosts() error {
 	return nil
 }
 
-// ownsBuckets reports whether channels write to dir, and the archive does not.
+// ownsBuckets reports whether channels write to dir, and the archive does not. Only then may a reset empty dir.
 func (c *DevCmd) ownsBuckets(dir string) bool {
 	dir, _ = filepath.Abs(dir)
 	archive, _ := filepath.Abs(strings.TrimPrefix(c.Archive, "file://"))

@@ -82,7 +82,7 @@ func (d *devBroker) reset(ctx context.Context) (*broker.Broker, error) {
 	if err == nil {
 		err = d.open(ctx, true)
 	}
-	// If the directory is a link, its files are somebody else's.
+	// If the directory is a symbolic link, its files do not belong to dev, and stay.
 	if info, absent := os.Lstat(d.buckets); err == nil && absent == nil && info.IsDir() {
 		err = broker.EmptyDir(d.buckets)
 	}
@@ -94,7 +94,8 @@ func (d *devBroker) reset(ctx context.Context) (*broker.Broker, error) {
 	return d.current, nil
 }
 
-// Describe describes nothing, so that the registry accepts the metrics of each broker.
+// Describe sends no descriptions. That makes devBroker an unchecked collector, whose metrics may change when a reset replaces
+// the broker.
 func (d *devBroker) Describe(chan<- *prometheus.Desc) {}
 
 // Collect collects the metrics of the current broker.

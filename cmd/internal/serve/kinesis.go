@@ -45,7 +45,8 @@ type gatewayFlags struct {
 	QueuesOnProvisioned bool  `group:"Streams and queues:" help:"Allow queues on provisioned streams. AWS allows them only on on-demand streams."`
 	AllowFaults         *bool `negatable:"" group:"For tests:" help:"Let unrestricted keys make this gateway fail requests, with 'shardstream fault' or the console (default: only in dev)."`
 
-	// The variable and the config key of the shorter name belong to 'channel create', and take other values.
+	// The flag is not called --compression, because the environment variable and the config key of that name belong to 'channel
+	// create', and take other values.
 	DefaultCompression string `aliases:"compression" enum:"fast,small,off" default:"fast" group:"Streams and queues:" help:"How to compress new records: fast (S2), small (zstd) or off. It does not apply to encrypted streams, or to those set with 'shardstream stream compression'."`
 
 	Console     string   `enum:"on,off" default:"on" group:"Console and monitoring:" help:"Serve the web console and its API on the port of the Kinesis API (on or off)."`
@@ -197,6 +198,8 @@ func (p *kinesisPort) configure(
 	name := host + ":" + port
 	rejected := new(rejections.Tracker)
 	files := []brokers.File{credentialsFile, keyringFile}
+	// The gateway reports the state of these files to the brokers, for 'cluster status'. A gateway that neither delivers nor has
+	// a roles file reports nothing about that file.
 	if f.Deliver || f.DeliveryRoles != "" {
 		files = append(files, rolesFile)
 	}

@@ -13,6 +13,10 @@ const ampleMemory = 1 << 30
 
 // fitMemory lowers the budgets that the user has not set to their parts of the process's memory limit. g or s is nil if the
 // process has no gateway or no broker. If it has both, each gets half.
+//
+// limit is the configured limit, from a cgroup or GOMEMLIMIT. usable is also bounded by the machine's RAM. Budgets that delay or
+// reject requests follow only limit, because they would otherwise turn away load that a small machine can serve. The other sizes
+// follow usable.
 func fitMemory(e *cli.Env, command *kong.Context, g *gatewayFlags, s *storageFlags) {
 	process := membudget.ProcessLimits()
 	limit, usable := process.Configured, process.Usable
@@ -33,12 +37,12 @@ func fitMemory(e *cli.Env, command *kong.Context, g *gatewayFlags, s *storageFla
 		g.memoryLimit, g.processMemory = limit, process.Configured
 		fit("max-in-flight", &g.MaxInFlight, memplan.ForGateway(memplan.Limits{Own: limit}).Bodies)
 	}
-	if s == nil { // a broker's caches keep the heap large
+	if s == nil { // only a lone gateway needs a minimum heap: a broker's caches keep the heap large anyway
 		membudget.SetMinHeap(memplan.MinHeap(usable))
 	} else {
 		s.memoryLimit = limit
 		s.dedupMemory = memplan.ForBroker(usable).Dedup
-		fit("tail-cache", &s.TailCache, memplan.ForBroker(limit).TailCache) // puts wait for it
+		fit("tail-cache", &s.TailCache, memplan.ForBroker(limit).TailCache) // follows limit, because puts wait for this cache
 		fit("archive-cache", &s.ArchiveCache, memplan.ForBroker(usable).ArchiveCache)
 	}
 }

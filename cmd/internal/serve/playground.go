@@ -58,7 +58,7 @@ func (c *PlaygroundCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 	if err := ready.check(); err != nil {
 		return err
 	}
-	if !c.StartupCheck { // also if a later check fails, so that nobody takes the file for this run's
+	if !c.StartupCheck { // before the other checks, so that a failed start leaves no stale ready file
 		if err := ready.removeEarlier(); err != nil {
 			return err
 		}
@@ -68,7 +68,7 @@ func (c *PlaygroundCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 		return cli.Usagef("%w", err)
 	}
 	cfg, err := c.config(e, command)
-	if err != nil || c.StartupCheck { // the ports may be in use, because the playground may be running
+	if err != nil || c.StartupCheck { // the startup check skips the ports, which a running playground would hold
 		return err
 	}
 	ctx, stop := context.WithCancel(e.Ctx)
@@ -95,6 +95,7 @@ func (c *PlaygroundCmd) Run(e *cli.Env, command *kong.Context) (err error) {
 
 // config checks the flags, and changes nothing outside the process.
 func (c *PlaygroundCmd) config(e *cli.Env, command *kong.Context) (*playground.Config, error) {
+	// Node i has four ports, from BasePort + 10*i on.
 	lastPort := c.BasePort + 10*c.Nodes + 3
 	needsGateway := c.ReadyFile != "" || len(c.Stream) > 0
 	switch {

@@ -23,14 +23,15 @@ type Access struct {
 	Address   netip.Addr // the only identity of a caller if authentication is off
 }
 
-// accesses has those that got a line in the current interval. It keeps only their hashes, which the garbage collector need not
-// scan. The seed is secret and changes with each interval, so no caller can hide behind another.
+// accesses is the set of those Access values that got a line in the current interval. It keeps only their hashes, which the
+// garbage collector need not scan. The seed is secret and changes with each interval, so a caller can't provoke a collision that
+// would suppress its line.
 type accesses struct {
 	mu    sync.Mutex
 	began time.Time
 	seed  maphash.Seed
-	// hashes is a set with linear probing, in which 0 marks a free slot. Every put and read looks it up on a cold cache, and
-	// a map would take three cache misses instead of one.
+	// hashes is a set with linear probing, in which 0 marks a free slot. It is at most half full, so a search always ends. Every
+	// put and read looks it up on a cold CPU cache, and a map would take three cache misses instead of one.
 	hashes *[2 * maxAccesses]uint64
 	count  int
 }

@@ -30,7 +30,8 @@ const (
 	KeyUsed         Event = "key-used"
 )
 
-// rates limits the lines of each proven access key. All other callers share one rate.
+// rates limits the lines of each access key whose signature was verified, a proven key. All other callers share one rate. The
+// events that are not listed have no rate limit.
 var rates = map[Event]throttle.Rate{
 	Control:         {PerSecond: 50, Burst: 2000},
 	Search:          {PerSecond: 50, Burst: 2000},
@@ -46,7 +47,7 @@ const (
 	writeEvery = 200 * time.Millisecond
 )
 
-// Line is described in docs/reference/audit-log.md. The log sets Time, Event and Gateway.
+// Line is one entry of the log. The log sets Time, Event and Gateway. The JSON form is public (docs/reference/audit-log.md).
 type Line struct {
 	Time      string        `json:"time"`
 	Event     Event         `json:"event"`

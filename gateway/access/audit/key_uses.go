@@ -33,13 +33,15 @@ func NewKeyUses(lastUsed *prometheus.GaugeVec, exists func(owner string) bool) *
 func (k *KeyUses) Note(owner string, nowMs int64) bool {
 	known, ok := k.byOwner.Load(owner)
 	if !ok {
+		// Only a new owner makes the map grow, so this is the moment to clean it.
 		k.forgetRemoved()
 		known, _ = k.byOwner.LoadOrStore(owner, &keyUse{last: k.lastUsed.WithLabelValues(owner)})
 	}
 	use := known.(*keyUse)
 	use.last.Set(float64(nowMs / 1000))
 	audited := use.audited.Load()
-	// The cluster's time can go back.
+	// Compare the absolute difference, because cluster time can go back. Of concurrent callers, only one wins the swap and
+	// writes the line.
 	return max(nowMs-audited, audited-nowMs) >= keyUsedEvery.Milliseconds() && use.audited.CompareAndSwap(audited, nowMs)
 }
 

@@ -25,9 +25,12 @@ type signer struct {
 	op    kinesis.Op
 }
 
-// maxArrivals is the size at which arrivals.newer replaces arrivals.older.
+// maxArrivals is the size at which arrivals.newer replaces arrivals.older. So the last 4,096 signatures of a signer are always
+// remembered, and at most twice as many.
 const maxArrivals = 4096
 
+// arrivals has the times at which a signer's signatures first arrived, in two generations. All times come from the clock of
+// Note's caller.
 type arrivals struct {
 	newer, older map[uint64]time.Duration // by the hash of a signature
 	last         time.Duration

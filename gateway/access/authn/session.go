@@ -39,8 +39,8 @@ func CookieName(host string) string {
 
 // CookieValue returns the cookie of a session that ends at expiry, in Unix ms. proofHash is a SHA-256 in hexadecimal.
 //
-// The MAC's key is the access key's secret, because every holder of a certificate
-// can read tokenKey. tokenKey ties the session to one cluster.
+// tokenKey is a key from the cluster's metadata, and ties the session to one cluster. It can't be the MAC's key, because every
+// holder of a cluster certificate can read it, and could then forge cookies. The MAC's key is the access key's secret.
 func CookieValue(who *credentials.Credential, tokenKey []byte, expiry int64, proofHash string) string {
 	mac := hmac.New(sha256.New, []byte(who.Secret.Key))
 	fmt.Fprintf(mac, "console session %x %q %q %d %q", tokenKey, who.AccessKey, who.Secret.Token, expiry, proofHash)

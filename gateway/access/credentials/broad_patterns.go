@@ -12,7 +12,14 @@ import (
 // A role's patterns say whose tokens may assume it. At an issuer such as GitHub, anybody can get a token, so this file finds
 // patterns that would admit such callers.
 
-// These expressions match patterns of the file, not values of tokens.
+// These expressions match patterns of the file, not values of tokens. In a pattern, * and ? are wildcards.
+//   - exact: no wildcard.
+//   - belowOwner: no wildcard before the first slash, as in acme/*.
+//   - inDomain: an email address with a fixed domain, as in *@acme.org or *@*.acme.org.
+//   - inOrg: no wildcard, or a fixed organization, as in organization:acme:*.
+//   - anyValue: only wildcards and separators, as in * or *:*.
+//   - ofPods: a pattern for Kubernetes service accounts, whose subjects are system:serviceaccount:NAMESPACE:NAME.
+//   - inNamespace: a fixed namespace, or a fixed prefix of it up to a dash.
 var (
 	exact       = regexp.MustCompile(`^[^*?]+$`)
 	belowOwner  = regexp.MustCompile(`^[^*?/]+(/|$)`)
@@ -62,7 +69,11 @@ func (r *role) broadPatterns() (all []error) {
 	return all
 }
 
-// strangersOf returns whom a pattern for subjects admits at an issuer, or "" if the pattern or a claim is narrow.
+// strangersOf describes the unintended callers whom a subject pattern admits at an issuer, or returns "" if there are none.
+//
+// A token must match the subject and all claims, so one narrow claim is enough. A claim is narrow if none of its patterns is
+// wide. At a public issuer, only a claim that names one owner is narrow. At other issuers, any claim is, unless it accepts any
+// value or is one that does not tell callers apart: aud, iss or email_verified.
 func (r *role) strangersOf(url, subject string) string {
 	owners := publicIssuers[issuer.Canonical(strings.TrimSuffix(url, "/"))]
 	for name, patterns := range r.claims {

@@ -19,9 +19,11 @@ func (s *Set) Next(text []byte) (*Set, error) {
 	if err != nil {
 		return nil, err
 	}
+	// previous is the text against which a cut-off line is recognised. If the new text only extends the current one, a slow
+	// writer may still be rewriting the file. The current text is then itself a fragment, so the text before it counts.
 	previous := s.text
 	if s.previous != nil && bytes.HasPrefix(text, s.text) {
-		previous = s.previous // the same writer may have continued
+		previous = s.previous
 	}
 	if endsWithinLine(text, previous) {
 		return nil, errors.New("the file seems to be cut off within its last line; if it is complete, end it with a line break")
@@ -35,7 +37,9 @@ func (s *Set) Next(text []byte) (*Set, error) {
 		next.Missing = append(next.Missing, err)
 	}
 	next.limits = next.limitsToRemember(f, s.limits)
+	// A file with missing values does not end the expectation, because the marker may be among what it has lost.
 	next.expectsMarker = next.isComplete() || (s.expectsMarker && len(next.Missing) > 0)
+	// The first file has no predecessor to compare with.
 	if s.text == nil {
 		return next, nil
 	}
@@ -56,8 +60,12 @@ func lastLine(text []byte) string {
 	return string(bytes.TrimSpace(text[bytes.LastIndexAny(text, "\r\n")+1:]))
 }
 
-// endsWithinLine reports whether text ends within a value of the previous file. The beginning of
-// orders-test names another stream.
+// endsWithinLine reports whether text seems to be cut off within a value: it lacks a final line break, and its last line is only
+// the beginning of a line of the previous file. Such a text can be valid and mean something else. For example, "- orders-test"
+// cut to "- orders" names another stream.
+//
+// A last line that the previous file has too, in full or up to a space, is accepted. So is a line that ends with a colon,
+// because a field without a value grants nothing.
 func endsWithinLine(text, previous []byte) bool {
 	last := lastLine(text)
 	if bytes.HasSuffix(text, []byte("\n")) || strings.HasSuffix(last, ":") {

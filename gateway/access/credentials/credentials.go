@@ -1,5 +1,17 @@
-// Package credentials parses credentials files, which list access keys and roles with their
-// permissions, and derives the temporary credentials of roles.
+// Package credentials parses credentials files, which list access keys and roles with their permissions, and derives the
+// temporary credentials of roles.
+//
+// An entry is one access key, role, issuer or tenant of the file. A member is a field of an entry. An entry's lists (actions,
+// streams, leases and roles) limit what it may do. For these lists, nil means that the field is absent and its default applies,
+// while an empty list allows nothing. A role in the list "identities" is an IAM-style role, which callers assume for a session.
+// The list "roles" of an entry names delivery roles, which it may give to channels and mappings.
+//
+// A gateway reloads the file while it runs, and may see it mistyped or half written. A revocation must then still take effect,
+// and a mistake must not grant anything. So there are two kinds of mistakes:
+//   - A missing value affects only its entry (Set.Missing). The rest of the file applies, but nobody gains a permission.
+//   - Any other mistake makes Set.Next fail. Set.Revoke then keeps only the entries that the new text has left unchanged.
+//
+// A gain is a permission that a new file grants and the previous one did not. A loss is the reverse.
 package credentials
 
 import (
@@ -12,7 +24,7 @@ import (
 	"shardstream/internal/yamlfile"
 )
 
-// Set is the content of a credentials file. Only its cache changes.
+// Set is the content of a credentials file. It is immutable once parsed, except for its cache of sessions.
 type Set struct {
 	Tenants quota.Tenants
 	Issuers []issuer.Config

@@ -9,8 +9,8 @@ import (
 	"shardstream/gateway/access/policy"
 )
 
-// Decision is the result of a credential's lists, with the part of the file that decides it.
-// Only its methods allocate.
+// Decision is the result of a credential's lists, with the part of the file that decides it. Making a Decision allocates no
+// memory, because requests need one. Only Line and String do the work of explaining it.
 type Decision struct {
 	Allowed bool
 	Member  string // actions, streams, tenant, leases, roles or user; "" if the entry has no list that applies
@@ -62,7 +62,8 @@ func (c *rights) search(member string, list []string, matches func(pattern strin
 // AllowsAction reports whether the credential's lists allow an action. It does not ask for which resource.
 func (c *rights) AllowsAction(action string) bool { return c.WhyAction(action).Allowed }
 
-// WhyAction is AllowsAction with its reason.
+// WhyAction is AllowsAction with its reason. If the entry gives each stream its own actions, an action on streams must also come
+// with at least one of those streams.
 func (c *rights) WhyAction(action string) Decision {
 	g := c.inActions(action)
 	if !g.Allowed || c.actionsOn == nil || slices.Contains(otherActions, action) {
@@ -83,8 +84,8 @@ func (c *rights) inActions(action string) Decision {
 	return c.search("actions", c.actions, func(p string) bool { return policy.Grants(p, action) })
 }
 
-// LacksFullName reports whether the credential may not use an action only because its list of actions
-// matches it by a partial pattern.
+// LacksFullName reports whether the credential is denied an action although one of its patterns matches the action's name. That
+// happens for changes of a policy, which a partial pattern such as Put* does not grant (see policy.Grants).
 func (c *Credential) LacksFullName(action string) bool {
 	matches := func(p string) bool { return policy.MatchAction(p, action) }
 	if !c.inActions(action).Allowed {
@@ -140,8 +141,8 @@ func (c *rights) streamsMember() string {
 	return "streams"
 }
 
-// HasLeases reports whether the credential may use an application's lease table and metrics. Without
-// a list of leases, only a key that may use all streams of the cluster's account has any.
+// HasLeases reports whether the credential may use an application's lease table and metrics. An entry without a list of leases
+// may use all tables if it has no list of streams and belongs to the cluster's account. Otherwise it may use none.
 func (c *Credential) HasLeases(application, account string) bool {
 	return c.WhyLeases(application, account).Allowed
 }
@@ -168,8 +169,8 @@ func (c *Credential) withoutList(account, ifLimited string) Decision {
 // passRole is the action that lets a caller give a role to a channel.
 const passRole = "iam:PassRole"
 
-// MayPassRole reports whether the credential may give a role to a channel. A role can write to buckets.
-// So without a list of roles, only a key that may use all streams of the cluster's account has any.
+// MayPassRole reports whether the credential may give a delivery role to a channel. A role can write to buckets. So an entry
+// without a list of roles may pass one only if it has no list of streams and belongs to the cluster's account.
 func (c *Credential) MayPassRole(arn, account string) bool {
 	return c.WhyPassRole(arn, account).Allowed
 }

@@ -102,6 +102,7 @@ func (s *Set) setIssuers(entries []issuerEntry) error {
 		for _, c := range s.Issuers {
 			for _, path := range []string{c.CAFile, c.JWKSFile} {
 				if path != "" {
+					// Reading the file adds it to the sources, which the gateway watches for changes.
 					_, _ = s.sources.Read(path) // CheckFiles reports the error
 				}
 			}
@@ -110,7 +111,9 @@ func (s *Set) setIssuers(entries []issuerEntry) error {
 			}
 		}
 	}
-	// A disabled entry counts too, because its jwks-file may have stood for another cluster.
+	// --kubernetes-audience trusts the gateway's own Kubernetes cluster, unless the file has an entry for that issuer. A
+	// disabled entry counts too: its jwks-file may have named the keys of another cluster, and the default must not replace
+	// those.
 	listed := slices.ContainsFunc(entries, func(e issuerEntry) bool { return e.URL == issuer.OwnCluster })
 	if audience := s.settings.KubernetesAudience; audience != "" && !listed {
 		s.Issuers = append(s.Issuers, issuer.Config{URL: issuer.OwnCluster, Audiences: []string{audience}})
@@ -152,7 +155,8 @@ func (s *Set) setRoles(entries []identityEntry) error {
 		if err == nil {
 			s.roles[e.Role] = r
 			err = cmp.Or(r.trust(&e, s), r.checkUnused())
-			// An unknown key may be a secret, and the list of gains quotes keys.
+			// Drop the unknown keys, which trust has reported. One may be a secret in the wrong field, and the list of gains,
+			// which reaches the log, quotes a role's keys.
 			r.keys = slices.DeleteFunc(r.keys, func(key string) bool { return s.byKey[key] == nil })
 			s.Warnings = append(s.Warnings, r.idleActions()...)
 			if broad := r.broadPatterns(); len(broad) > 0 && !e.ConfirmWide && !s.settings.Baseline {
@@ -191,8 +195,8 @@ func (e *identityEntry) role(s *Set) (*role, error) {
 	return r, r.set(&e.rightsEntry, &s.Tenants)
 }
 
-// trust sets the role's issuers, and returns what keeps callers from assuming the role. The role
-// still works for its other callers.
+// trust sets the role's issuers, and returns a missing value if some of the callers that the entry names can't assume the role.
+// The role still works for its other callers.
 func (r *role) trust(e *identityEntry, s *Set) error {
 	var urls, unlisted []string
 	if err := oneOrMore("issuer", e.Issuer, &urls); err != nil {

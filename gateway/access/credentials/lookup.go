@@ -25,8 +25,10 @@ func (s *Set) Trusts(n Session) bool {
 	return err == nil
 }
 
-// SampleRoles returns ARNs of delivery roles. The credential may pass one of them if it may pass any role, and
-// all of them only if it may pass each role of the account.
+// SampleRoles returns a few ARNs that stand for all delivery roles, so that a caller can test MayPassRole without knowing the
+// roles. There is one ARN for each pattern in the credential's list, and one with an empty name, which only a permission for all
+// roles covers. So the credential may pass one of the samples if it may pass any role, and all of them only if it may pass each
+// role of the account.
 func (c *Credential) SampleRoles(account string) []string {
 	all := []string{RoleARN("", account)}
 	for _, pattern := range c.roles {

@@ -142,6 +142,8 @@ func (c *Credential) listsBeyond(old *Credential) (l permissionList) {
 	// The file does not name the cluster's account. It may be that of either user, or another one.
 	_, mine := c.Principal("")
 	_, former := old.Principal("")
+	// operates means that the credential becomes unrestricted. unlocks means that it gains the weaker status of
+	// IsLocalAndUnrestricted, which suffices to delete a policy that denies it.
 	operates, unlocks := false, false
 	for _, account := range slices.Compact([]string{mine, former, ""}) {
 		for _, action := range allActions {
@@ -152,6 +154,9 @@ func (c *Credential) listsBeyond(old *Credential) (l permissionList) {
 					l.addAction(action, strings.TrimSpace(kind+" "+p))
 				}
 			}
+			// A resource policy can allow a change of policies beyond the credential's streams, if the credential has that
+			// action unbound (HasActionEverywhere). List that gain separately, unless the action is new anyway, or either file
+			// has it for all streams.
 			isNewAction := len(targets) > 0 && !old.AllowsAction(action)
 			isNamed := isNewAction || slices.Contains(targets, "*") || slices.Contains(had, "*")
 			if policy.IsPolicyChange(action) && !isNamed && c.HasActionEverywhere(action) && !old.HasActionEverywhere(action) {
@@ -177,7 +182,9 @@ func (c *rights) equal(to *rights) bool {
 		same(c.roles, to.roles) && maps.EqualFunc(c.actionsOn, to.actionsOn, same)
 }
 
-// targets returns the patterns of all that the credential may use with an action.
+// targets returns the patterns of all that the credential may use with an action, and the kind of those targets: roles, leases,
+// streams or the account. "*" stands for all. Role names become ARNs with a placeholder account, so that they can be compared
+// with patterns of ARNs.
 func (c *Credential) targets(action, account string) (kind string, patterns []string) {
 	orAll := func(list []string, allByDefault bool) []string {
 		if list == nil && allByDefault {
@@ -204,14 +211,16 @@ func (c *Credential) targets(action, account string) (kind string, patterns []st
 	return "", nil
 }
 
-// anyCovers reports whether one of the patterns surely matches all names or ARNs that narrow matches.
+// anyCovers reports whether one of the patterns surely matches all names or ARNs that narrow matches. It compares the six parts
+// of an ARN one by one. A name has only one part.
 func anyCovers(patterns []string, narrow string) bool {
 	return slices.ContainsFunc(patterns, func(wide string) bool {
 		return wide == "*" || slices.EqualFunc(strings.SplitN(wide, ":", 6), strings.SplitN(narrow, ":", 6), covers)
 	})
 }
 
-// quotasBeyond returns how a tenant's quotas have become looser. t is nil if the tenant is gone.
+// quotasBeyond returns how a tenant's quotas have become looser. t is nil if the tenant is gone. That happens in three ways: a
+// limit is raised or removed, streams leave the tenant's patterns and so escape its limits, or the patterns cover new streams.
 func quotasBeyond(t, old *quota.Tenant) (l permissionList) {
 	limitsStreams := false
 	for k := range quota.Kinds {
@@ -226,7 +235,7 @@ func quotasBeyond(t, old *quota.Tenant) (l permissionList) {
 	for _, p := range old.Patterns {
 		l.addIf(limitsStreams && (t == nil || !anyCovers(t.Patterns, p)), "streams %s outside its quotas", p)
 	}
-	if t != nil && old.Limits[quota.Streams]+old.Limits[quota.Shards] != 0 { // its keys could add shards only to its streams
+	if t != nil && old.Limits[quota.Streams]+old.Limits[quota.Shards] != 0 { // these confine new shards to the tenant's streams
 		for _, p := range t.Patterns {
 			l.addIf(!anyCovers(old.Patterns, p), "new shards in streams %s", p)
 		}

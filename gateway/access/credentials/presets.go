@@ -33,7 +33,7 @@ var (
 		KCL:    slices.Concat(describeActions, pollActions, fanOutActions, []string{"dynamodb:*", "cloudwatch:PutMetricData"}),
 	}
 
-	// applicationForm leaves room for KCL 3's suffixes in a table name of 255 characters.
+	// applicationForm leaves room for KCL 3's suffixes, which have up to 18 characters, in a table name of 255 characters.
 	applicationForm = lazy.Regexp(`^[A-Za-z0-9_.-]{3,237}$`)
 )
 

@@ -46,8 +46,9 @@ type entryLimits struct {
 	isDeleted bool   // the last file lacked the entry
 }
 
-// isContinuedBy reports whether an entry of the same name is the same entry. A deleted key that returns with another secret is
-// a new key, unless that secret is merely cut off.
+// isContinuedBy reports whether an entry with the same name in a later file is the same entry, and so inherits the remembered
+// fields. A deleted key that returns with another secret is a new key, unless that secret is a prefix of the old one, and so may
+// merely be cut off.
 func (was entryLimits) isContinuedBy(now entryLimits) bool {
 	return !was.isDeleted || strings.HasPrefix(was.secret, now.secret)
 }
@@ -71,9 +72,13 @@ func hasGains(changes []Change) bool {
 	return slices.ContainsFunc(changes, func(c Change) bool { return len(c.Gains) > 0 })
 }
 
-// CheckRestrictions returns an error if s grants a permission only because it lacks a field that the entry had in old.
-// Most defaults allow everything, and a file that was cut off at the end of a line is valid. The operator confirms such
-// a removal with endMarker. If old had that marker, s needs it for any gain, because a new entry may be cut off too.
+// CheckRestrictions returns an error if s grants a permission only because it lacks a field that the entry had in old. Most
+// defaults allow everything, and a file that was cut off at the end of a line is valid. For example, a key that loses its last
+// line "streams: [orders]" may use all streams. The operator confirms such a removal with endMarker. If old had that marker, s
+// needs it for any gain, because a new entry may be cut off too.
+//
+// To find out whether the lost fields matter, CheckRestrictions puts them back into a copy of the file, and compares s with that
+// copy.
 func (s *Set) CheckRestrictions(old *Set) error {
 	if s.isComplete() || len(old.limits) == 0 {
 		return nil
@@ -139,8 +144,13 @@ func restoreClaims(now, before *yaml.Node) bool {
 	return true
 }
 
-// limitsToRemember returns the fields with which CheckRestrictions compares the next file. f is the file of s, and before
-// is the result for the previous file. Entries that f lacks stay in the result, because a slow writer may reach them later.
+// limitsToRemember returns the fields with which CheckRestrictions compares the next file. f is the file of s, and before is the
+// result for the previous file.
+//
+// A gateway can see several fragments while a slow writer rewrites the file, and a restriction must not be forgotten between
+// them. So only a valid file with endMarker replaces the memory. Otherwise, entries that f lacks stay in it, because the writer
+// may reach them later. An entry also keeps its earlier fields if it may be cut off: it is the file's last entry, or the file
+// has missing values.
 func (s *Set) limitsToRemember(f *file, before map[entryID]entryLimits) map[entryID]entryLimits {
 	now, isValid := f.limits(), len(s.Missing) == 0
 	if isValid && s.isComplete() {

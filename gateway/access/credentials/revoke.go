@@ -28,6 +28,8 @@ func (s *Set) Revoke(text []byte) *Set {
 		}
 	}
 
+	// Entries are compared by their digests, because the text may not parse as a whole. Of a tenant, only the name and the
+	// streams count, because its keys can inherit those streams. A changed quota disables no key.
 	tenants := entries.Digests("tenants", "name", "streams")
 	isUnchanged := func(r *rights, among map[string]bool) bool {
 		hasTenant := r.Tenant == "" || tenants[s.places[entryID{"tenants", r.Tenant}].Digest("name", "streams")]

@@ -17,7 +17,8 @@ import (
 	"shardstream/internal/yamlfile"
 )
 
-// unreadSecret begins the secret of a key whose file is not read. No client can know it.
+// unreadSecret begins the secret of a key whose file is not read. No client can know it. The file's path follows, so that a
+// comparison of two sets sees a changed path as a changed secret.
 var unreadSecret = rand.Text()
 
 // resolve returns the path of a file that the credentials file names.

@@ -35,8 +35,10 @@ const (
 
 	sessionPrefix = "ASIA"
 	sessionKeyLen = 20
-	tokenFormat   = "1 %s %s %d %d %t %q"
-	maxToken      = 4096
+	// tokenFormat has a version, the role, the session's name, the times of issue and expiry in Unix ms, whether an issuer's
+	// token has assumed the role, and the subject.
+	tokenFormat = "1 %s %s %d %d %t %q"
+	maxToken    = 4096
 	// maxSessions is the size at which the cache of sessions empties itself.
 	maxSessions = 20_000
 )
@@ -62,7 +64,8 @@ var (
 	ErrTooLong    = errors.New("the session is longer than the role allows")
 )
 
-// Assume returns the credentials of a new session, which lasts for life. 0 means the default.
+// Assume returns the credentials of a new session, which lasts for life, but at most for the role's max-session. A life of 0
+// means the default. key is the current key of the MACs.
 func (s *Set) Assume(n Session, life time.Duration, key []byte) (*Credential, error) {
 	r := s.roles[n.Role]
 	if r == nil {
@@ -82,7 +85,8 @@ func (s *Set) Assume(n Session, life time.Duration, key []byte) (*Credential, er
 	switch {
 	case c == nil || len(token) > maxToken:
 		return nil, ErrNotTrusted
-	case life > max(r.maxSession, defaultSession): // every role of AWS allows an hour, so SDKs ask for it
+	// Every role of AWS allows an hour, so SDKs ask for that by default. Such a request is shortened instead of refused.
+	case life > max(r.maxSession, defaultSession):
 		return nil, ErrTooLong
 	}
 	return c, nil
@@ -111,6 +115,7 @@ func (s *Set) derive(token string, key []byte, wanted func(*Credential) bool) *C
 	if err != nil || r == nil {
 		return nil
 	}
+	// A lowered max-session also shortens the existing sessions.
 	n.Issued, n.Expires = time.UnixMilli(issued), time.UnixMilli(min(expires, issued+r.maxSession.Milliseconds()))
 	c := &Credential{Session: n, rights: r.rights}
 	c.Secret.Token, c.Secret.Expires = token, n.Expires.Add(grace)
@@ -127,6 +132,7 @@ func (s *Set) derive(token string, key []byte, wanted func(*Credential) bool) *C
 			}
 		}
 	case !byIssuer && source != nil && slices.Contains(r.keys, n.Subject):
+		// A session does not outlive the access key that has assumed the role, not even by grace.
 		if end := source.Secret.Expires; !end.IsZero() && end.Before(c.Secret.Expires) {
 			n.Expires, c.Secret.Expires = end.Add(-grace), end
 		}
@@ -138,7 +144,8 @@ func (s *Set) derive(token string, key []byte, wanted func(*Credential) bool) *C
 	return nil
 }
 
-// setKeys sets a session's access key and secret.
+// setKeys sets a session's access key and secret. Both depend on trust, so a change of the issuer, the audience or the assuming
+// key's secret revokes the session. They have AWS's lengths: 20 and 40 characters.
 func (c *Credential) setKeys(trust ...string) {
 	mac := func(purpose string) []byte {
 		h := hmac.New(sha256.New, c.Session.key)

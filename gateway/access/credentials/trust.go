@@ -41,7 +41,8 @@ func anyValueMatches(patterns []string, values ...string) bool {
 	})
 }
 
-// subjectPatterns returns the patterns for the claim sub. It returns none if no token can assume the role.
+// subjectPatterns returns the patterns for the claim sub. A role that has claims but no subjects accepts any subject. It returns
+// none if no token can assume the role: an empty field claims, or a claim without patterns, admits nobody.
 func (r *role) subjectPatterns() []string {
 	for _, patterns := range r.claims {
 		if len(patterns) == 0 {
@@ -71,7 +72,8 @@ func (r *role) admits(subject string, values claimLists) bool {
 // of groups, and a session's token must fit into a cookie.
 const spareBytes = 512
 
-// matching returns the values of a token that match the role's claims.
+// matching returns the values of an issuer's token that match the role's claims. The session's token keeps them, so that derive
+// can test them again after the file has changed.
 func (r *role) matching(token issuer.Claims) claimLists {
 	values, spare := make(claimLists), spareBytes
 	for _, name := range r.claims.names() {
@@ -150,7 +152,8 @@ func patternsBeyond(patterns, old []string) []string {
 
 // covers reports whether the pattern wide surely matches each text that the pattern narrow matches.
 func covers(wide, narrow string) bool {
-	// Match takes a * in narrow for one character, which a ? in wide would match.
+	// Match treats narrow as plain text. A ? in wide would then match a * in narrow, although that * stands for any number of
+	// characters.
 	mayMislead := strings.Contains(wide, "?") && strings.Contains(narrow, "*")
 	return wide == narrow || (!mayMislead && policy.Match(wide, narrow))
 }

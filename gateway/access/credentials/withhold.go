@@ -22,14 +22,15 @@ func (s *Set) withholdGains(old *Set) {
 		name, isRole := strings.CutPrefix(c.Who, rolePrefix)
 		mayStay := len(c.Losses) == 0 && old.HasOwner(c.Who)
 		switch {
-		case strings.HasPrefix(c.Who, tenantPrefix): // the patterns of old and new tenants could overlap
+		case strings.HasPrefix(c.Who, tenantPrefix): // revert all tenants, because the patterns of a mix could overlap
 			s.Tenants, outcome = old.Tenants, "all tenants keep their previous quotas"
 		case !isRole && mayStay:
 			s.byKey[name] = old.byKey[name]
 		case !isRole:
 			delete(s.byKey, name)
 			outcome = "it is disabled"
-		case mayStay && reflect.DeepEqual(s.roles[name].issuers, old.roles[name].issuers): // s.Issuers verify its tokens
+		// The role's tokens are verified with the new set's issuers, so the old role can stay only if its issuers are the same.
+		case mayStay && reflect.DeepEqual(s.roles[name].issuers, old.roles[name].issuers):
 			s.roles[name] = old.roles[name]
 		default:
 			delete(s.roles, name)
@@ -38,6 +39,7 @@ func (s *Set) withholdGains(old *Set) {
 		s.Missing = append(s.Missing, fmt.Errorf("%s would gain permissions, so %s until the file is correct: %s",
 			c.Who, outcome, strings.Join(c.Gained(), "; ")))
 	}
+	// Reverting the tenants, a key or a role can leave an entry whose tenant does not exist. No quota would limit it.
 	lacksTenant := func(r *rights) bool {
 		if r.Tenant == "" || s.Tenants.ByName[r.Tenant] != nil {
 			return false

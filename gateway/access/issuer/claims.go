@@ -10,13 +10,14 @@ import (
 // Claims is the payload of a verified token.
 type Claims map[string]any
 
+// parseClaims decodes a verified payload. It drops the email address and the phone number unless the issuer has verified them,
+// because many issuers let users enter any value, and a role may require these claims.
 func parseClaims(payload []byte) (c Claims) {
 	d := json.NewDecoder(bytes.NewReader(payload))
 	d.UseNumber()    // a float would confuse long ids
 	_ = d.Decode(&c) // Verify has checked the syntax
-	// At many issuers, users can enter any address or number. Some issuers write the flag as a string.
 	for _, name := range []string{"email", "phone_number"} {
-		if verified := c[name+"_verified"]; verified != true && verified != "true" {
+		if verified := c[name+"_verified"]; verified != true && verified != "true" { // some issuers send a string
 			delete(c, name)
 		}
 	}

@@ -56,8 +56,8 @@ type Identity struct {
 	Claims   Claims
 }
 
-// Verify returns the identity in a token. OwnCluster can have the same name as another issuer. Verify
-// then uses the issuer whose URL is preferred.
+// Verify returns the identity in a token. An issuer's name is the claim iss of its tokens. OwnCluster can have the same name as
+// another trusted issuer, and Verify then uses the issuer whose URL is in preferred.
 //
 // If the signature is valid but a claim is not, Verify returns the subject with the error.
 func (v *Verifier) Verify(ctx context.Context, token string, preferred ...string) (id Identity, failure *kinesis.Error) {
@@ -88,6 +88,7 @@ func (v *Verifier) Verify(ctx context.Context, token string, preferred ...string
 		switch {
 		case known.name != claims.Iss && known.name != "":
 			return id, unknownIssuer(claims.Iss)
+		// The key is missing, but no fetch has succeeded since the token arrived, so the token may still be valid.
 		case len(known.keysFor(header)) == 0 && (known.err != nil || known.began.Before(arrived)):
 			return id, refuse(CodeUnreachable, "Couldn't retrieve verification key from your identity provider. The gateway's log has the reason.")
 		case !known.hasSigned(signed):
@@ -95,6 +96,7 @@ func (v *Verifier) Verify(ctx context.Context, token string, preferred ...string
 		}
 	}
 	id = Identity{Issuer: trusted[i], Name: claims.Iss, Subject: claims.Sub}
+	// Package oidc checks only one audience, so the loop below checks the audiences instead.
 	config := &oidc.Config{SkipClientIDCheck: true, SupportedSigningAlgs: []string{header.Algorithm}, Now: v.Now}
 	proven, err := oidc.NewVerifier(known.name, &oidc.StaticKeySet{PublicKeys: known.keysFor(header)}, config).Verify(ctx, token)
 	switch expired, is := errors.AsType[*oidc.TokenExpiredError](err); {
@@ -125,8 +127,8 @@ func Canonical(name string) string {
 	return name
 }
 
-// lookalike returns a claim such as Sub, or "". Go's JSON ignores case, so a claim that a user of the
-// issuer may name could replace the subject, also in package oidc.
+// lookalike returns a claim whose name differs from that of a registered claim only in case, such as "Sub", or "". Go's JSON
+// decoder ignores case, here and in package oidc. So a user who can add such a claim at the issuer could replace the subject.
 func lookalike(payload []byte) string {
 	var claims map[string]json.RawMessage
 	_ = json.Unmarshal(payload, &claims) // Verify has checked the syntax
@@ -144,7 +146,7 @@ func lookalike(payload []byte) string {
 func choose(sources []*source, name string, preferred []string) int {
 	best, rank := -1, 0
 	for i, s := range sources {
-		r := map[string]int{"": 1, name: 2}[s.last.Load().name]
+		r := map[string]int{"": 1, name: 2}[s.last.Load().name] // 2 for the name, 1 for an unknown name, else 0
 		if r == 2 && slices.Contains(preferred, s.config.URL) {
 			return i
 		}

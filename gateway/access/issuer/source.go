@@ -77,8 +77,11 @@ func (v *Verifier) sourcesOf(trusted []Config) []*source {
 	return all
 }
 
-// refresh returns the result of a fetch that began after since, or the last result if waiting ends first.
-// Others may wait for the same fetch, so it ends only with the context fetching.
+// refresh returns the result of a fetch that began at or after since, and fetches the keys if there is no such result yet.
+// Fetches take turns, at least minPause apart.
+//
+// If the context waiting ends before the caller's turn, refresh returns the last result. The fetch itself ends only with the
+// context fetching, because other callers may be waiting for its result.
 func (s *source) refresh(waiting, fetching context.Context, since time.Time) *fetched {
 	select {
 	case s.turn <- struct{}{}:
@@ -99,6 +102,7 @@ func (s *source) refresh(waiting, fetching context.Context, since time.Time) *fe
 	} else {
 		next.succeeded = next.began
 	}
+	// Log only changes, and a lasting failure once per refreshEvery, because forged tokens can cause a fetch every second.
 	switch {
 	case fetching.Err() != nil:
 	case next.err != nil && (last.err == nil || last.began.Truncate(refreshEvery) != next.began.Truncate(refreshEvery)):

@@ -54,7 +54,7 @@ type Keys struct {
 
 // keyEntry holds a data key, or the error from unwrapping it.
 type keyEntry struct {
-	version uint64      // the provider's Version at the last call
+	version uint64      // the provider's Version at the last call; aead and err count only for that version
 	aead    cipher.AEAD // nil if there was an error
 	until   time.Time   // when aead expires
 	renew   time.Time   // a Get after this time unwraps the key again

@@ -51,6 +51,7 @@ func (x *xaes) derive(nonce []byte) cipher.AEAD {
 	if len(nonce) != nonceSize {
 		panic("kms: wrong nonce size")
 	}
+	// As the specification defines, half i of the key is the CMAC of the block 0x00, i+1, 'X', 0x00, nonce[:12].
 	key := make([]byte, KeySize)
 	for i := range 2 {
 		half := key[i*aes.BlockSize:][:aes.BlockSize]

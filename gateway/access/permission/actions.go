@@ -23,7 +23,7 @@ const (
 	OnCluster
 )
 
-// These actions are needed by other operations than their own.
+// These actions of other services have constants because code besides their own operations checks them.
 const (
 	CreateMapping kinesis.Op = "lambda:CreateEventSourceMapping"
 	GetMapping    kinesis.Op = "lambda:GetEventSourceMapping"

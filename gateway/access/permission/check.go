@@ -43,6 +43,7 @@ func (a *Authorizer) CheckAll(q Query, all []ResourceRef, upToDate func() (*meta
 	if len(all) == 0 {
 		all = []ResourceRef{{}}
 	}
+	// creators has a key for each operation that deletes a resource together with its policy.
 	_, deletes := creators[q.Action]
 	// These actions can remove a Deny that the metadata does not show yet.
 	again := deletes || q.Action == kinesis.PutResourcePolicy || q.Action == kinesis.DeleteResourcePolicy
@@ -50,7 +51,8 @@ func (a *Authorizer) CheckAll(q Query, all []ResourceRef, upToDate func() (*meta
 		if denied := a.Check(q.About(q.Action, r)); denied != nil {
 			return denied
 		}
-		// The operation would find a stream that is newer than the metadata. An undeleted stream has a policy at once.
+		// The stream may be newer than q.Metadata, and the operation would then find it. It may already have a Deny, because a
+		// stream whose deletion is undone returns with its policy.
 		if r.Stream.Name != "" && q.Action != kinesis.CreateStream && r.findStream(q.Metadata) == nil {
 			again = true
 		}
@@ -77,8 +79,8 @@ func (a *Authorizer) CheckAll(q Query, all []ResourceRef, upToDate func() (*meta
 	return nil
 }
 
-// CheckMapping is like Check for an event source mapping. It returns hidden if the mapping does not exist for the
-// caller, who has another account or whose lists lack the stream.
+// CheckMapping is like Check for an event source mapping. If the caller belongs to another account, or its lists do not cover the
+// mapping, CheckMapping returns the error hidden, so that the caller does not learn that the mapping exists.
 func (a *Authorizer) CheckMapping(q Query, hidden *kinesis.Error) *kinesis.Error {
 	v := a.Decide(q)
 	if !v.Allows() && v.reason != policyDenies {

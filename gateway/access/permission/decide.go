@@ -1,18 +1,26 @@
-// Package permission decides whether a caller may use an action on a resource, and explains why.
-// A decision depends only on its Query and on the credentials file. The package does no I/O and has no clock.
+// Package permission decides whether a caller may use an action on a resource, and explains why. A decision depends only on its
+// Query and on the credentials file. The package does no I/O and has no clock.
 //
-// A caller's permissions come from the lists of its key or role, from its tenant, and from the policies of
-// the streams, consumers and queues that the request names.
-//   - A Deny in a resource's policy wins. But a key without lists can always
-//     delete the policy, so that nobody can lock the operator out.
+// The package uses these terms:
+//   - The lists of an access key or a role are the actions, streams and other resources that the credentials file allows it. A
+//     key without lists may use all of them.
+//   - The parts of a stream are its consumers, queues, channels and event source mappings.
+//   - A delivery is a reader that the gateway runs itself, such as a channel or a mapping. It has a role, but no caller.
+//   - A mirror is a stream that copies the records and the policies of a source stream.
+//
+// A caller's permissions come from its lists, from its tenant, and from the policies of the streams, consumers and queues that
+// the request names:
+//   - A Deny in a resource's policy wins. But a key without lists can always delete the policy, so that nobody can lock the
+//     operator out.
 //   - A key of the cluster's account needs permission from its lists or from the policy.
 //   - A key of another account needs permission from both.
-//   - A list of streams covers their queues, channels and mappings. So does a
-//     Deny in a stream's policy, which also covers its consumers. An Allow does not.
-//   - A delivery has no caller. A Deny stops it if it covers the delivery's role.
+//   - A list of streams covers their queues, channels and mappings. So does a Deny in a stream's policy, which also covers its
+//     consumers. An Allow does not.
+//   - A Deny stops a delivery if it covers the delivery's role.
 //   - A mirror that can't follow the policies of its source gives its records to no key and no delivery.
 //   - A key without lists can describe and promote a mirror despite any Deny, since it could delete the policy.
-//   - Only a key's own actions can let it change a policy. Those for another stream do not count.
+//   - A change of a policy can grant any permission, so an Allow alone does not permit it. The key's lists must have that action
+//     too, either for this resource or without a restriction to particular streams.
 package permission
 
 import (
@@ -88,6 +96,7 @@ func (a *Authorizer) Decide(q Query) Verdict {
 	switch scope := scopes[q.Action]; {
 	case scope == 0:
 		return Verdict{reason: unknownAction}
+	// A query that assumes a role has r.Session, and was decided above.
 	case scope == OnIdentity:
 		return Verdict{reason: untrusted}
 	case scope == OnCaller:
@@ -176,6 +185,7 @@ func (a *Authorizer) decideWithPolicies(q Query, scope Scope) Verdict {
 		return Verdict{reason: notListed, ground: lists}
 	case sameAccount && lists.Allowed:
 		return byLists(lists)
+	// An Allow alone does not let a caller attach a queue or a channel to the stream.
 	case sameAccount && decision == policy.Allow && r.Association == "":
 		v.reason = policyAllows
 	case !lists.Allowed:
@@ -191,8 +201,9 @@ func (a *Authorizer) decideWithPolicies(q Query, scope Scope) Verdict {
 // askLists returns what the lists of the caller's key or role say.
 func askLists(q Query, action string, arns credentials.Resource) credentials.Decision {
 	if q.Action == kinesis.ListQueues || q.Action == kinesis.ListChannels || q.Resource.IsUnknown() {
-		// These lists filter their responses. A deleted queue or channel has no stream, and its
-		// clients must learn that it is gone. Nobody can guess a future id.
+		// Only the action counts here. ListQueues and ListChannels filter their responses by stream. An unknown queue or channel
+		// has no stream to check, and its clients must learn that it is gone. That opens no future resource, because nobody can
+		// guess a future id.
 		return q.Caller.WhyAction(action)
 	}
 	return q.Caller.Why(action, q.Resource.forLists(arns))

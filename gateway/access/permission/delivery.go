@@ -11,8 +11,8 @@ import (
 
 var errWithheld = errors.New("the mirror can't follow the policies of its source")
 
-// CheckDelivery fails if a policy forbids a delivery to read with its role. q has no Caller and no Action. The permission to
-// create the delivery was its Allow, so only a Deny counts.
+// CheckDelivery fails if a policy forbids a delivery to read with its role. q has no Caller and no Action. A delivery needs no
+// Allow, because its creator's permissions were checked at its creation. So only a Deny counts.
 func (a *Authorizer) CheckDelivery(role func() string, q Query) error {
 	v := q.Resource.findStream(q.Metadata)
 	if a.credentials == nil || v == nil {
@@ -29,7 +29,8 @@ func (a *Authorizer) CheckDelivery(role func() string, q Query) error {
 	reads, _ := q.Resource.Reading()
 	decision, verdict := a.askPolicies(request, reads.Action(), q.arns(q.Resource), texts)
 	if decision == policy.Deny && q.Resource.Channel != "" {
-		// No action names a channel's reads. A Deny that spares only the creation of channels means to spare them.
+		// No action stands for a channel's reads, so a Deny can exempt channels only by exempting CreateChannel. The channel
+		// stops only if the policy denies that action too.
 		decision, _ = a.askPolicies(request, kinesis.CreateChannel.Action(), q.arns(q.Resource), texts)
 	}
 	if decision != policy.Deny {

@@ -9,8 +9,8 @@ import (
 	"shardstream/metadata"
 )
 
-// A Deny must leave no detour: no other operation that reads the same records,
-// and no deletion that takes the policy with it.
+// This file keeps callers from bypassing a Deny, either through another operation that reads the same records, or by deleting the
+// resource together with its policy.
 
 // handsOutRecords lists the operations that give records to the caller, or to a bucket of its choice.
 var handsOutRecords = map[kinesis.Op]bool{
@@ -37,11 +37,12 @@ func (a *Authorizer) checkDeletion(q Query) *kinesis.Error {
 		"because that would remove an explicit deny, which needs the kinesis:DeleteResourcePolicy action on "+q.arns(holder).ARN)
 }
 
-// endedDeny returns the first resource whose Deny the deletion in q would end.
+// endedDeny returns the first resource whose Deny the deletion in q would end. It skips the policies that the caller may delete
+// anyway.
 //
-// A Deny counts if it names the caller. A Deny for others counts if the caller can create the resource
-// again, and would then have given them a permission that it lacks itself. A Deny counts even if its condition
-// does not hold for this call, because the condition may hold for the next call.
+// A Deny counts if it names the caller. A Deny for other callers counts if the caller can create the resource again, and lacks a
+// denied action itself. By deleting and recreating the resource, the caller would give the others a permission that it does not
+// have. A Deny counts even if its condition does not hold for this call, because the condition may hold for the next call.
 func (a *Authorizer) endedDeny(q Query) (ResourceRef, bool) {
 	user, account := q.Caller.Principal(q.clusterAccount())
 	for _, r := range q.Resource.withParts(q.Metadata) {
@@ -67,11 +68,13 @@ func (a *Authorizer) endedDeny(q Query) (ResourceRef, bool) {
 // couldRecreate reports whether the caller of a deletion may be able to create the deleted resource again.
 func (a *Authorizer) couldRecreate(deletion Query, r ResourceRef) bool {
 	creation := deletion.About(creators[deletion.Action], ResourceRef{Stream: r.Stream})
-	creation.Conditions.Case = -deletion.Conditions.Case // here a permission counts against the caller
+	// Swap the best and the worst case, because permission for the creation is what blocks the deletion.
+	creation.Conditions.Case = -deletion.Conditions.Case
 	if a.Decide(creation).Allows() {
 		return true
 	}
-	// A condition that stops the creation now may let it pass later, or from another address.
+	// A condition that stops the creation now may let it pass later, or from another address. That applies only to a stream's
+	// parts, because a deleted stream leaves no policy that could stop its creation.
 	return deletion.Action != kinesis.DeleteStream && a.HasConditions(creation.Resource, creation.Metadata)
 }
 

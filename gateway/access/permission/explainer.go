@@ -12,11 +12,12 @@ import (
 // explainer asks Decide what an operation would ask, in each of the cases.
 type explainer struct {
 	authorizer *Authorizer
-	cases      []Query // they differ only in their callers and conditions
+	cases      []Query // see casesOf; the first two have the same caller, and any further ones are sessions of its role
 }
 
 // operation returns the strictest ruling among all permissions that an operation needs.
 func (x explainer) operation(op kinesis.Op, r ResourceRef) Ruling {
+	// With the key's own token, Admit can fail only because the key has expired.
 	if q := x.cases[0]; q.Caller != nil && q.Caller.Secret.Admit([]byte(q.Caller.Secret.Token), q.Conditions.Now) != nil {
 		return Ruling{Answer: Denied, Reason: "the key expired at " + q.Caller.Secret.Expires.UTC().Format(time.RFC3339)}
 	}
@@ -75,7 +76,7 @@ func (x explainer) across(ask func(Query) Ruling) Ruling {
 			r = allowing
 		}
 		r.Answer = Depends
-		if i == 0 {
+		if i == 0 { // q is the worst case of the same caller as in the first case
 			r.Reason += ", depending on a condition on the request's address, TLS or time"
 		} else {
 			r.Reason += ", depending on the session's name"
@@ -95,6 +96,7 @@ func (x explainer) role() Ruling {
 	if who == nil {
 		return x.action(PassRole, ResourceRef{})
 	}
+	// The first sample stands for every role of the account, and the last for a role that the caller's list names.
 	samples := who.SampleRoles(x.cases[0].clusterAccount())
 	r := x.action(PassRole, ResourceRef{DeliveryRole: samples[0]})
 	if some := x.action(PassRole, ResourceRef{DeliveryRole: samples[len(samples)-1]}); some.Answer != r.Answer {

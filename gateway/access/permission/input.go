@@ -65,10 +65,12 @@ func sourceOfCreation(in any) []ResourceRef {
 	return nil
 }
 
+// forNewQueue returns the two resources on which CreateQueue needs permission: the future queue, and its stream.
 func forNewQueue(a address.Stream) []ResourceRef {
 	return []ResourceRef{{Stream: a, Queue: AnyID}, {Stream: a, Association: kinesis.AssociateStreamsWithQueue}}
 }
 
+// forNewChannel returns the stream twice: for CreateChannel itself, and for the association.
 func forNewChannel(a address.Stream) []ResourceRef {
 	return []ResourceRef{{Stream: a}, {Stream: a, Association: kinesis.AssociateStreamsWithChannel}}
 }

@@ -20,7 +20,7 @@ var ofConsumer = map[kinesis.Op]bool{
 // PolicyScope returns what the policy of a stream, a consumer or a queue can be about, as far as its ARN shows that.
 func PolicyScope(arn, account string) policy.Scope {
 	s := policy.Scope{ARNs: []string{arn}}
-	for _, op := range mappingOps {
+	for _, op := range mappingOps { // the policy of a mapping's source applies to the mapping
 		s.Actions = append(s.Actions, op.Action())
 	}
 	isConsumer := strings.Contains(arn, "/consumer/")
@@ -40,9 +40,11 @@ func PolicyScope(arn, account string) policy.Scope {
 	return s
 }
 
-// Unmatched returns the names in a new policy for a resource that can never match, and so permit more than they seem to. It
-// accepts a principal that the credentials file lacks, because an operator may attach a Deny before creating its key.
-// It also accepts the mistakes of the stored policy, which must not block the removal of a grant or a copy to a mirror.
+// Unmatched returns a line for each name in the new policy d that can never match, so that d permits more than it seems to.
+// stored is the text of the resource's present policy, or "".
+//
+// Unmatched accepts a principal that the credentials file lacks, because an operator may attach a Deny before creating its key.
+// It also accepts the mistakes that stored already has. They must not block the removal of a grant, or a copy to a mirror.
 func (r ResourceRef) Unmatched(d *policy.Document, stored string, m *metadata.View, region string) []string {
 	previous, _ := policy.Parse(stored) // nil without a policy
 	return d.UnmatchedSince(previous, r.policyScope(m, region))

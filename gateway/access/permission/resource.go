@@ -59,8 +59,8 @@ func MappingOf(v *metadata.Stream, mapping *pb.Mapping) ResourceRef {
 	return Mapping(v.Name, mapping.Settings.GetConsumer(), mapping.Id)
 }
 
-// Delivery returns the reference to a delivery of a stream. The id can be AnyID. The permissions on the stream cover a kind
-// that is no resource of the AWS APIs.
+// Delivery returns the reference to a delivery of a stream. The id can be AnyID. For a kind of delivery that is not a resource in
+// the AWS APIs, it returns the reference to the stream, whose permissions then apply.
 func Delivery(streamName string, d metadata.Delivery) ResourceRef {
 	r := Stream(streamName)
 	switch d.Kind {
@@ -191,7 +191,8 @@ func (r ResourceRef) arns(region, ours string) credentials.Resource {
 	return credentials.Resource{Name: r.Stream.Name, Stream: ofStream, ARN: arn}
 }
 
-// forLists returns the ARNs as a list of streams must cover them. A consumer's ARN there covers no mapping.
+// forLists returns the ARNs that the caller's list of streams must cover. For a mapping, that is the ARN of its stream, even if
+// the mapping reads through a consumer. So a list that has only the consumer's ARN does not cover the mapping.
 func (r ResourceRef) forLists(arns credentials.Resource) credentials.Resource {
 	if r.Mapping != "" {
 		arns.ARN = arns.Stream

@@ -8,12 +8,12 @@ type reason uint8
 const (
 	unknownAction reason = iota
 	notListed            // the caller's lists lack the action or the resource
-	notInFull            // only a partial pattern matches a change of a policy
+	notInFull            // the action changes a policy, and the lists match it only by a pattern such as Put*
 	notShared            // no policy allows the caller of another account
 	otherAccount         // no policy can share the resource
-	otherTenant
-	restricted
-	untrusted // the role does not list the caller
+	otherTenant          // the caller's tenant has a quota of streams or shards, and does not own the stream
+	restricted           // the action needs an unrestricted key
+	untrusted            // the role does not list the caller
 	policyDenies
 	withheld // the stream is a mirror that can't follow the policies of its source
 

@@ -17,7 +17,7 @@ type condition struct {
 	clauses []clause
 	// unknown has the cause for each part that cannot be evaluated. Those parts are not in clauses.
 	unknown []string
-	// hasExceptions means that a clause fails for some networks or sessions, or for some callers that it names.
+	// hasExceptions means that a Deny with this condition spares some networks, sessions or named callers.
 	hasExceptions bool
 	// testsConnection means that a key is about the caller's network or TLS, even if it cannot be evaluated.
 	testsConnection bool
@@ -29,6 +29,7 @@ type clause func(r Request, deny bool) bool
 // lets reports whether a statement applies to a request. A part that cannot be evaluated holds for
 // a Deny, and fails for an Allow.
 func (c *condition) lets(r Request, deny bool) bool {
+	// The gateway's own reads have no network or TLS that the statement could test.
 	if r.NoConnection && c.testsConnection {
 		return false
 	}
@@ -112,6 +113,7 @@ func parseClause(operatorName string, test entry) (clause, error) {
 	ifMissing := ifExists || forAll || (op.negated && !forAny)
 	return func(r Request, deny bool) bool {
 		f := k.of(r)
+		// In the worst case, the clause holds for a Deny and fails for an Allow. The best case is the reverse.
 		if r.Case != Actual && varies(test.name, f) {
 			return deny == (r.Case == WorstCase)
 		}

@@ -19,7 +19,8 @@ func (d *Document) DeniesAccount(index int, r Request) bool {
 	if isAllowlist || sparesCaller || s.condition.hasExceptions {
 		return false
 	}
-	// No policy can single out these names, so a statement that denies both callers denies any.
+	// Try a user and a session with the name "\x00", which no real caller has. A statement that denies both does not depend on
+	// the caller's name.
 	r.Account = r.ResourceAccount
 	user, session := r, r
 	user.Principal = "arn:aws:iam::" + r.Account + ":user/\x00"

@@ -41,8 +41,8 @@ func IsPolicyChange(action string) bool {
 	return action == "kinesis:PutResourcePolicy" || action == "kinesis:DeleteResourcePolicy"
 }
 
-// Grants is like MatchAction, for a pattern that allows. Only the full name and the patterns for all
-// actions grant a change of a policy, because the author of Put* thinks of records.
+// Grants is like MatchAction, for a pattern that allows. Only the full name and the patterns for all actions grant a change of a
+// policy. Someone who allows kinesis:Put* means PutRecord and PutRecords, not PutResourcePolicy.
 func Grants(pattern, action string) bool {
 	if IsPolicyChange(action) {
 		return pattern == "*" || pattern == "*:*" || strings.EqualFold(pattern, "kinesis:*") || strings.EqualFold(pattern, action)

@@ -187,7 +187,8 @@ func (s *statement) names(r Request) Decision {
 	return None
 }
 
-// isOf reports whether an ARN is that of the request's principal. A delivery has only a session of its role, so paths do not count.
+// isOf reports whether an ARN is that of the request's principal. A delivery (NoConnection) counts as a session of its role. The
+// ARN of a session lacks the role's path, so the comparison then ignores paths.
 func (r Request) isOf(arn string) bool {
 	if r.NoConnection {
 		return withoutRolePath(arn) == principalARN(r)
@@ -225,6 +226,7 @@ func (s *statement) coversAction(r Request) bool {
 	}
 	switch {
 	case s.notAction:
+		// An Allow with NotAction never grants a change of a policy, because it does not name that action; see Grants.
 		return !lists(MatchAction, r.Action) && (s.deny || !IsPolicyChange(r.Action))
 	case s.deny:
 		if lists(MatchAction, r.Action) {

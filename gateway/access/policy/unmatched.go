@@ -9,7 +9,8 @@ import (
 	"shardstream/stream"
 )
 
-// Scope has the requests that can reach the policy of one resource.
+// Scope describes the requests that can reach the policy of one resource. The parts of a stream are its consumers, queues,
+// channels and mappings.
 type Scope struct {
 	Actions []string
 	// ARNs names the resource, and its present parts unless those are unknown.
@@ -22,7 +23,8 @@ type Scope struct {
 	DeliveryRoles []string
 }
 
-// Callers has each name by which a Principal matches some caller.
+// Callers has each name by which a Principal matches some caller: the caller's ARN, its account, and for a session also
+// ACCOUNT/ROLE, which the role's ARN matches whatever its path is.
 type Callers map[string]bool
 
 // Add adds a caller. The session name * stands for all sessions of a role.
@@ -34,9 +36,10 @@ func (c Callers) Add(arn, account string) {
 	}
 }
 
+// has reports whether the name in a Principal matches some caller.
 func (c Callers) has(name string) bool {
 	owner, path, isRole := strings.Cut(name, ":role/")
-	anySibling := strings.TrimSuffix(name, lastPart(name, '/')) + "*"
+	anySibling := strings.TrimSuffix(name, lastPart(name, '/')) + "*" // for a session: the entry for all sessions of its role
 	if c[name] || c[anySibling] {
 		return true
 	}
@@ -66,6 +69,8 @@ func (d *Document) UnmatchedSince(previous *Document, in Scope) (all []string) {
 // findUnmatched calls found for each unmatched name, with the index of its statement.
 func (d *Document) findUnmatched(in Scope, found func(index int, mistake string)) {
 	for i, s := range d.statements {
+		// A name restricts access in a Deny's Action or Resource, and in an Allow's NotAction or NotResource. Below, s.deny !=
+		// s.notAction and s.deny != s.notResource select these cases.
 		not, effect := "Not", "excludes nothing"
 		if s.deny {
 			not, effect = "", "denies nothing"
@@ -111,6 +116,9 @@ func (in Scope) hasDeliveryRole(name string) bool {
 
 // hasResource reports whether a pattern matches the resource, or a present or future part. The ARN of a future part
 // has an id or a time that nobody knows yet, so only a wildcard can match it.
+//
+// hasResource tests the pattern against sample ARNs. For the prefix STREAM_ARN/consumer/ and a pattern that ends with
+// /consumer/app:*, kind is "/consumer/", and the sample is STREAM_ARN/consumer/app:*.
 func (in Scope) hasResource(pattern string) bool {
 	arns := slices.Clone(in.ARNs)
 	for _, prefix := range in.Parts {

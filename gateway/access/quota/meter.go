@@ -68,6 +68,7 @@ func (l *Limiter) Take(perSecond int64, now time.Duration, n int64) time.Duratio
 	if l.rate.PerSecond != perSecond { // the debt of a high rate could take days at a low rate
 		l.rate, l.bucket = throttle.Rate{PerSecond: perSecond, Burst: perSecond}, throttle.Bucket{}
 	}
+	// The bucket has a token when at most Burst-1 tokens are in use.
 	wait := l.bucket.Delay(l.rate, now, l.rate.Burst-1)
 	if wait == 0 {
 		l.bucket.Overdraw(l.rate, now, n)

@@ -80,6 +80,7 @@ func (p pattern) matches(name string) bool {
 
 // Owner returns the tenant that owns a stream name, or nil.
 func (ts *Tenants) Owner(name string) *Tenant {
+	// Patterns do not overlap, so only the last prefix that does not sort after the name can match.
 	i := sort.Search(len(ts.patterns), func(i int) bool { return ts.patterns[i].prefix > name }) - 1
 	if i < 0 || !ts.patterns[i].matches(name) {
 		return nil
@@ -147,9 +148,10 @@ func (e Entry) tenant() (*Tenant, error) {
 	return t, e.CheckStreams()
 }
 
-// CheckStreams returns an error if the tenant has a quota of streams, but not even an empty list of them.
+// CheckStreams returns an error if the tenant has a quota that limits its streams, but lacks the field streams. An empty list is
+// valid.
 func (e Entry) CheckStreams() error {
-	for k := range WriteBytes {
+	for k := range WriteBytes { // the kinds that limit streams
 		if _, ok := e.Quotas[k.String()]; ok && e.Streams == nil {
 			return fmt.Errorf("quota %s needs a list of the tenant's streams, such as streams: [%s-*]", k, e.Name)
 		}
@@ -163,7 +165,7 @@ func (k Kind) parse(text string) (int64, error) {
 	want := "a number from 1 to 1073741824"
 	switch k {
 	case RetentionHours:
-		least, want = 24, "a number of at least 24"
+		least, want = 24, "a number of at least 24" // AWS's shortest retention
 	case StoredBytes:
 		most, want = math.MaxInt64, "a positive size such as 500MiB, 20GiB or 3TiB"
 	case WriteBytes, ReadBytes:

@@ -58,8 +58,8 @@ func (w *work) appendCanonical(r *Request) bool {
 	return ok
 }
 
-// appendHash appends the hash of the body. If the request names a hash, appendHash returns false
-// unless that hash is correct. So it refuses UNSIGNED-PAYLOAD: the body names the stream.
+// appendHash appends the hash of the body. If the request names a hash, appendHash returns false unless that hash is correct. So
+// it refuses UNSIGNED-PAYLOAD, which would let an attacker change the body, and with it the name of the stream.
 func (w *work) appendHash(dst []byte, r *Request) ([]byte, bool) {
 	from := len(dst)
 	dst, said := r.Fields.Append(dst, fieldHash, 0)
@@ -70,7 +70,7 @@ func (w *work) appendHash(dst []byte, r *Request) ([]byte, bool) {
 	}
 	var text [2 * sha256.Size]byte
 	sum := sha256.Sum256(r.Body)
-	copy(sum[:], r.BodyHash)
+	copy(sum[:], r.BodyHash) // replaces the sum only if BodyHash is set
 	hex.Encode(text[:], sum[:])
 	if said {
 		return dst, bytes.Equal(dst[from:], text[:])

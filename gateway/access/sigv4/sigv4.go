@@ -202,11 +202,14 @@ func IsRegion(b []byte) bool {
 	return len(b) > 0 && len(b) <= 32
 }
 
+// verify computes the request's signature with the secret, and compares it with the signature that was sent.
 func (w *work) verify(r *Request, secret *Secret, service string) *kinesis.Error {
 	if !w.appendCanonical(r) {
 		return kinesis.SignatureMismatch()
 	}
 	hash := sha256.Sum256(w.canonical)
+	// The string to sign follows the canonical request in the same buffer. Its lines are the algorithm, the time, the credential
+	// without its access key, and the hash of the canonical request.
 	request := len(w.canonical)
 	w.canonical = append(w.canonical, algorithm+"\n"...)
 	w.canonical = append(w.canonical, w.date...)

@@ -21,13 +21,15 @@ import (
 // Sink returns the sink for Config.AuditStream. It creates the stream if necessary.
 func Sink(s *operation.Service) audit.Sink { return (&writer{service: s}).write }
 
-// writer numbers its attempts as an SDK does, so that a retry is stored once (I22).
+// writer sends an invocation id and an attempt number with each put, as an SDK does. The shard leader then deduplicates a retry
+// of the same lines.
 type writer struct {
 	service    *operation.Service
 	invocation string
 	attempt    int // 0 if the next call has other lines than the previous call
 }
 
+// write implements audit.Sink. It returns how many leading lines are stored.
 func (w *writer) write(ctx context.Context, lines [][]byte) (stored int, err error) {
 	if w.attempt == 0 {
 		w.invocation = uuid.New().String()
@@ -68,8 +70,8 @@ func (w *writer) write(ctx context.Context, lines [][]byte) (stored int, err err
 	return stored, nil
 }
 
-// liftSiteFence exempts the audit stream from a fence of all streams. The brokers can't do that, because only the
-// gateways know the stream's name.
+// liftSiteFence lets the audit stream take puts again after an operator has fenced all streams, which makes them refuse puts. The
+// brokers can't exempt the stream themselves, because only the gateways know its name.
 func (w *writer) liftSiteFence(ctx context.Context) error {
 	m, name := w.service.Metacache.Load(), w.service.Config.AuditStream
 	if v := m.StreamByName(name); v == nil || !v.FencedWithAll {

@@ -48,6 +48,7 @@ func protocolOf(r *transport.Request) protocol {
 	return query
 }
 
+// serves reports whether a request is for CloudWatch. A compressed form counts too, because its Version can't be read yet.
 func serves(r *transport.Request) bool {
 	return protocolOf(r) != query || awsquery.IsFor(r, service, version) || (awsquery.IsForm(r) && isCompressed(r))
 }

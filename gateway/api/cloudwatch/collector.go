@@ -122,11 +122,12 @@ func (d *datum) labels(application string) (values []string, isBehind bool) {
 	return []string{application, stream, shard, d.MetricName, d.Unit, operation, worker, strings.Join(rest, ",")}, false
 }
 
-// admit returns the series with these labels, or nil if a new series would exceed a limit. An
-// application may have a tenth of the pool. An access key gets more only while it has less than three
-// times what is free, as in membudget.Budget.
+// admit returns the series with these labels, or nil if a new series would exceed a limit. So that no client crowds out the
+// others, an application may have a tenth of the pool. An access key gets more series only while it has fewer than three times as
+// many as are free, as in membudget.Budget. That rule also enforces the pool's size.
 func (p *pool) admit(key, labels string) *series {
-	application, _, _ := strings.Cut(labels, separator) // input.Namespace can keep a whole form in memory
+	// The first label is the namespace. input.Namespace can be a substring of the whole form, and would keep that in memory.
+	application, _, _ := strings.Cut(labels, separator)
 	switch {
 	case p.series[labels] != nil:
 	case len(labels) > maxLabelBytes:

@@ -14,8 +14,11 @@ import (
 	"shardstream/stream"
 )
 
-// This file turns the records that a subscription has got from its shard leader into events for the client. Each event needs
-// the tenant's quota and memory before it is encoded.
+// This file turns the leader's message (subscription.pending) into events for the client. Each event takes these steps:
+//   - Measure finds the page of records that fits into the event, without decompressing them.
+//   - The tenant pays for the page, and the subscription reserves memory for it. If either takes until the client's next event is
+//     due, the client gets an empty event, and the next call of deliver starts again.
+//   - Open decompresses the page if necessary, and the event is encoded and written.
 
 const (
 	maxEventRecords = 10_000
@@ -27,8 +30,8 @@ const (
 	// Events whose records and frame exceed largeEvent bytes use the LargeEvents budget. A
 	// consumer that keeps up normally gets smaller events.
 	largeEvent = 1 << 20
-	// slowWrite is the time for one event from which a client keeps no batch in scarce memory. It also limits how often the
-	// gateway reads a batch again for that client.
+	// A client is slow if the write of one event takes longer than slowWrite. While memory is scarce, the subscription of a slow
+	// client drops its pending batches, and reads them again later; see yieldPending.
 	slowWrite = time.Second
 )
 
@@ -74,6 +77,8 @@ func (s *subscription) deliver(w *transport.EventWriter) *kinesis.Error {
 	}
 	s.prepaid -= run.Bytes
 	next, behind := stream.Offset(run.End), s.millisBehind(run)
+	// A mirrored record keeps its source's sequence number, which does not follow from its offset. So the client continues at the
+	// number of the page's last record, marked as "behind this record".
 	if s.t.Shard.Mirrored && run.Records > 0 {
 		n := run.Batches[len(run.Batches)-1].Origin(next-1).Sequence(s.t.Shard.Number, metadata.CreatedSecond(s.t.Shard))
 		n.Behind = true
@@ -131,14 +136,14 @@ func (s *subscription) failUnlessStale(err error) *kinesis.Error {
 	return s.c.Fail(err, operation.SubjectOf(s.t))
 }
 
-// pay reports whether the tenant has paid for a page by the deadline.
+// pay reports whether the tenant has paid for a page by the deadline. A partial payment stays in s.prepaid for the next attempt.
 func (s *subscription) pay(run reader.Page, deadline time.Time) bool {
 	paid, _ := s.records.PayBy(s.ctx, deadline, max(0, run.Bytes-s.prepaid)) // it fails only at the subscription's end
 	s.prepaid += paid
 	return s.prepaid >= run.Bytes
 }
 
-// frameSize estimates the bytes of a page's event.
+// frameSize estimates the bytes of a page's event: the data in base64, the other fields of each record, and those of the event.
 func frameSize(run reader.Page) int { return run.Bytes*4/3 + run.Records*256 + 1024 }
 
 // reserve waits for the memory to decompress and encode a page. The reader has already reserved the stored batches.

@@ -12,11 +12,12 @@ import (
 	"shardstream/gateway/transport"
 )
 
-// This file sends a record above maxEventBytes. A slow client needs minutes for its event, so the gateway encodes the event piece by
-// piece. If memory becomes scarce meanwhile, it keeps only an excerpt of the record, and reads the record again for each further one.
+// This file sends a record above maxEventBytes. A slow client can need minutes for that event, so the gateway encodes it piece by
+// piece, and never holds the whole frame. If memory becomes scarce meanwhile, the gateway frees the record and keeps only an
+// excerpt, which is the next excerptBytes of its data. It reads the record from the leader again for each further excerpt.
 
 const (
-	// pieceData is the data of which base64 makes one piece.
+	// pieceData is the number of bytes whose base64 fills one piece.
 	pieceData = transport.PieceSize / 4 * 3
 	// excerptBytes is a whole number of pieces, so that only the last piece has padding.
 	excerptBytes = 16 * pieceData

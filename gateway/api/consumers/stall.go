@@ -13,7 +13,9 @@ import (
 
 // This file decides what happens to a subscription whose client has stopped reading, or reads too slowly.
 
-// checkStall implements transport.Events.CheckStall.
+// checkStall implements transport.Events.CheckStall. The transport calls it while a write is blocked, and disconnects the client
+// if it returns an error. A client may pause as long as that harms nobody. Before the write is overdue, only a shutdown or a
+// consumer that gets no memory at all ends it.
 func (s *subscription) checkStall(stall transport.Stall) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -56,7 +58,8 @@ func (s *subscription) yieldPending() {
 	s.reader.Rewind()
 }
 
-// isReplaced asks the leader whether a newer subscription has taken over. That costs a read, so it asks only twice per BodyGrace.
+// isReplaced asks the leader whether a newer subscription has taken over. A blocked subscription asks for no events, so the
+// leader has no other way to tell it. The question costs a read, so isReplaced asks at most twice per BodyGrace.
 func (s *subscription) isReplaced() bool {
 	if s.began.IsZero() || time.Since(s.probed) < s.c.Config.BodyGrace/2 {
 		return false

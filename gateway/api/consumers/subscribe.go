@@ -148,22 +148,22 @@ type subscription struct {
 	c        *operation.Call
 	consumer *pb.ConsumerRef
 	arn      string
-	part     string // of the stream's memory; each host of a consumer has its own
-	era      uint32 // of the shard at the start
+	part     string // names this consumer and client address within the stream's share of memory
+	era      uint32 // the shard's metadata.Era at the start; see isRecovered
 	metrics  *metrics.Consumer
 	reader   *tails.Reader   // gets the leader's messages
 	records  reader.Reader   // opens them
 	ctx      context.Context // ends on disconnect, on shutdown, or after SubscriptionLife
 	cancel   context.CancelFunc
-	unhook   func() bool
+	unhook   func() bool // keeps a later shutdown from calling cancel
 
 	t     leaders.Target // the shard; look keeps it up to date
 	began time.Time      // when the leader accepted the subscription; zero until then
-	next  stream.Offset
+	next  stream.Offset  // of the next record for the client
 
-	pending *pb.TailEvent // the leader's message, until the client has all its records
-	ended   bool          // the leader has reported the end of the shard
-	refusal *kinesis.Error
+	pending *pb.TailEvent  // the leader's message, until the client has all its records
+	ended   bool           // the leader has reported the end of the shard
+	refusal *kinesis.Error // a conflict that start has found, and that run sends as an event
 	hold    membudget.Hold // for the event that the client is reading
 	probed  time.Time      // when isReplaced last asked the leader
 
@@ -207,11 +207,11 @@ func (s *subscription) close() {
 	s.metrics.Open.Dec()
 }
 
-// start opens the subscription at the shard's leader and waits for the first
-// message. A returned error becomes the HTTP answer. A conflict with another
-// subscription goes to s.refusal instead, and run sends it as an event.
+// start opens the subscription at the shard's leader and waits for the first message. A returned error becomes the HTTP response.
+// A conflict with another subscription goes to s.refusal instead, and run sends it as an event.
 //
-// If a full link delays the first message, the subscription starts without it. A retry would only wait in the same queue again.
+// If the first message is queued behind other data on a saturated connection to the leader, the subscription starts without it. A
+// retry would only wait in the same queue again.
 func (s *subscription) start() *kinesis.Error {
 	if failure := s.injectedThrottle(); failure != nil {
 		return failure
@@ -223,6 +223,7 @@ func (s *subscription) start() *kinesis.Error {
 	backoff := c.Leaders.Backoff(s.t.Stream.Id)
 	for {
 		m := c.Metacache.Load()
+		// The reader waits for Grace beyond the time that it gets, and must return by the call's deadline.
 		e, err := s.receive(c.Deadline.Add(-tails.Grace))
 		if err == nil {
 			s.began = time.Now()
@@ -230,7 +231,7 @@ func (s *subscription) start() *kinesis.Error {
 			return nil
 		}
 		if s.reader.IsQueued() {
-			s.began, s.behind = time.Now(), 1
+			s.began, s.behind = time.Now(), 1 // a lag of 0 would claim that the client has caught up
 			return nil
 		}
 		if operation.KindOf(err) == stream.NotFound {
@@ -265,6 +266,9 @@ func (s *subscription) another() *kinesis.Error {
 		s.t.Account, s.t.Stream.Name, stream.ShardName(s.t.Shard.Number), s.consumer.Name)
 }
 
+// run writes the event stream. Each pass of its loop checks the metadata and the caller's permission, and then takes one step: it
+// delivers pending records, finishes a closed shard, or waits for the leader's next message. If the client has had no event for
+// SubscriptionBeat, it gets an empty event.
 func (s *subscription) run(w *transport.EventWriter) {
 	defer s.close()
 	failure := s.refusal
@@ -274,7 +278,7 @@ func (s *subscription) run(w *transport.EventWriter) {
 	if !w.Write(transport.InitialFrame()) {
 		return
 	}
-	var outage *leaders.Backoff
+	var outage *leaders.Backoff // nil while the leader responds
 	for failure == nil && s.ctx.Err() == nil && !w.Failed {
 		var m *metadata.View
 		if m, failure = s.look(); failure != nil {
@@ -381,10 +385,12 @@ func (s *subscription) gone() *kinesis.Error {
 	return kinesis.ShardDoesNotExist(stream.ShardName(s.t.Shard.Number), s.t.Stream.Name, s.t.Account)
 }
 
+// heard takes a message from the leader.
 func (s *subscription) heard(e *pb.TailEvent) {
 	s.pending, s.ended = e, e.Ended
 	s.tip = shardread.TipOf(e)
-	// After a clock has stepped back, a number that is older than the records before it would look lost.
+	// The time in a continuation number must not precede the arrival of the records before it, even if a clock has stepped back.
+	// records.RefuseLost would take such a number for that of a lost record.
 	s.second = max(s.second, s.c.Clock.NowMs()/1000, s.tip.LastArrivalMs/1000)
 }
 
@@ -420,7 +426,7 @@ func (s *subscription) awaitEnd(until time.Time) {
 		return
 	}
 	if v := m.Stream(id); v != nil && v.Shard(number) != nil {
-		// Any offsets between s.next and the final offset belong to a hole.
+		// The leader has reported the end, so any offsets between s.next and the final offset have no records.
 		s.next = max(s.next, stream.Offset(v.Shard(number).FinalOffset))
 	}
 }

@@ -44,8 +44,9 @@ func OwnStore(s *operation.Service) ownstore.Store {
 	}
 }
 
-// executeForClient is like execute. It unlocks the tables that no mirror copies any more, because a deletion or
-// an interrupted promotion leaves them locked.
+// executeForClient is like execute. While a mirror copies a table from its source, the table is locked, and the store refuses a
+// client's change with the failure Copied. A deleted mirror or an interrupted promotion leaves that lock behind. So if no mirror
+// copies the table any more, executeForClient unlocks it and repeats the request.
 func executeForClient(c *operation.Call, request *pb.LeaseRequest, changed string) (*pb.LeaseResponse, *kinesis.Error) {
 	for {
 		response, failure := execute(c, request, changed)
@@ -73,6 +74,7 @@ func execute(c *operation.Call, request *pb.LeaseRequest, changed string) (*pb.L
 		}
 	}
 	if m.StreamByName(metadata.LeaseLedger) == nil {
+		// Without a ledger, the store is empty. A request that would change nothing in an empty store needs no ledger.
 		if response, changes := leasestore.NewStore(leasestore.DefaultLimits).Execute(request, 0); len(changes) == 0 {
 			return response, nil
 		}
@@ -101,9 +103,9 @@ func createLedger(c *operation.Call) (*metadata.View, *kinesis.Error) {
 	return m, nil
 }
 
-// atLeader sends a request to the store's leader. It never repeats a change that may have taken
-// effect (L1). It sends a read instead until the store serves again, because an SDK would otherwise
-// use up its retries during one failover.
+// atLeader sends a request to the store's leader. It never repeats a change that may have taken effect, because the change could
+// then be applied twice, and returns unknownOutcome instead. Before it returns that error, it retries a DescribeTable in place of
+// the change until the store serves again. An SDK would otherwise use up its retries during one failover.
 func atLeader(c *operation.Call, ledger leaders.Target, asked *pb.LeaseRequest, changed string) (*pb.LeaseResponse, *kinesis.Error) {
 	request := asked
 	var response *pb.LeaseResponse

@@ -23,7 +23,8 @@ import (
 const (
 	targetPrefix = "DynamoDB_20120810."
 
-	// A parsed request counts parsedFactor times its body, and an allowance for the store's response.
+	// These constants estimate the memory that a call reserves. A parsed request counts parsedFactor times its body, plus
+	// itemAllowance bytes for the store's response. A Scan or a Query adds pageAllowance bytes.
 	parsedFactor  = 100
 	itemAllowance = 128 << 10
 	pageAllowance = 1 << 20
@@ -114,6 +115,7 @@ func (b budgets) serve(c *operation.Call) *kinesis.Error {
 		sum := sha256.Sum256([]byte(r.Tables()[0] + "/" + w.Token))
 		w.Token = hex.EncodeToString(sum[:16])
 	}
+	// Without authentication, the first table stands for the caller.
 	r.Lease.Caller = c.Owner
 	if c.Owner == "" && len(r.Tables()) > 0 {
 		r.Lease.Caller = r.Tables()[0]
@@ -130,6 +132,7 @@ func (b budgets) serve(c *operation.Call) *kinesis.Error {
 }
 
 func (b budgets) render(c *operation.Call, r *dynamodb.Request, response *pb.LeaseResponse) *kinesis.Error {
+	// serve has already reserved itemAllowance, which covers a small response.
 	if cost := min(b.rendering.Size, renderFactor*int64(proto.Size(response))); cost > itemAllowance {
 		share := b.rendering.For(c.Owner)
 		if !acquire(c, share, cost) {
@@ -157,6 +160,7 @@ func busy() *kinesis.Error {
 	return e
 }
 
+// ownTables returns the tables that the caller may list. It hides the tables in which gateways keep their own state.
 func ownTables(c *operation.Call, all []*pb.Table) *pb.LeaseResponse {
 	own := &pb.LeaseResponse{}
 	for _, t := range all {
@@ -184,6 +188,7 @@ func keep(c *operation.Call, body []byte) *kinesis.Error {
 	return nil
 }
 
+// canceled returns a context that has ended, so that Reserve fails instead of waiting.
 func canceled() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()

@@ -46,7 +46,8 @@ func (c *Call) auditCall(op kinesis.Op, status int, outcome string) {
 		if status != http.StatusOK {
 			c.Audit.Add(audit.Refused, key, line)
 		}
-	case c.audited.issued != nil: // a caller without any permission can repeat this, so it must not push out changes
+	// A caller without any permission can start sessions repeatedly. Those lines must not push changes out of the log.
+	case c.audited.issued != nil:
 		c.Audit.Add(audit.Control, key, line)
 	case c.class == Change && status/100 != 4: // after a 5xx, the command may still be applied
 		c.Audit.Add(audit.Change, key, line)

@@ -29,6 +29,7 @@ func (c *Call) authenticate() *kinesis.Error {
 	refusal := scope.Verify(&r, func(accessKey, token []byte) *sigv4.Secret {
 		c.who = c.find(accessKey, token)
 		if c.who == nil {
+			// The credentials may be valid, but the gateway can't verify a session before it has the session keys.
 			tooEarly = credentials.MayBeSession(accessKey, token) && c.Config.Credentials().HasRoles() && c.Metacache.SessionKeys() == nil
 			return nil
 		}
@@ -87,7 +88,8 @@ func (c *Call) currentCredential() (*credentials.Credential, *kinesis.Error) {
 	return who, nil
 }
 
-// Screen implements transport.Config.Screen. It needs Config.Credentials.
+// Screen implements transport.Config.Screen. It returns the owner of the credentials in a request's header if they pass the
+// checks that need no body, and otherwise "". It needs Config.Credentials.
 func (s *Service) Screen(c *transport.Request) string {
 	var who *credentials.Credential
 	if c.ForSite {

@@ -101,7 +101,7 @@ func (c *Call) AuthorizeStream(name, arn string) *kinesis.Error {
 // authorizeInput authorizes a call by its decoded input. failure is the decoder's
 // error, if any. A denial takes precedence over a type error in the input.
 func (c *Call) authorizeInput(in any, failure *kinesis.Error) *kinesis.Error {
-	if c.who == nil || (failure != nil && !failure.CapitalM) {
+	if c.who == nil || (failure != nil && !failure.CapitalM) { // CapitalM marks a type error
 		return failure // a malformed body takes precedence over a denial
 	}
 	m, unready := c.Cached()
@@ -181,6 +181,7 @@ func (c *Call) Reauthorize(r permission.ResourceRef, m *metadata.View) *kinesis.
 	if failure != nil {
 		return failure
 	}
+	// Neither the credential nor the metadata has changed since the last successful check.
 	if who == c.who && m == c.reauthorized {
 		return nil
 	}

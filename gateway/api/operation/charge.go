@@ -48,8 +48,9 @@ func (c *Call) ProposeWithinQuota(command *pb.Command, s Subject) (*pb.CommandRe
 	return r, nil
 }
 
-// NoteIssued records that the call has started a session of a role. If the call had no signature, the session
-// pays for it and stands in the audit log. The connection stays unproven.
+// NoteIssued records that the call has started a session of a role. If the call had no signature, the new session becomes its
+// caller: the session's tenant pays for the call, and the audit log names the session. The connection still counts as
+// unauthenticated.
 func (c *Call) NoteIssued(session *credentials.Credential) *kinesis.Error {
 	if c.who == nil {
 		c.who = session

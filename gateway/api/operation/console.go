@@ -62,6 +62,7 @@ func (c *Call) runForConsole(serve Handler) *kinesis.Error {
 		code, status = failure.Code, failure.Status
 	}
 	c.Metrics.Observe(string(op), code, c.Started)
+	// A read is a call that describes or lists, or a data call of the console's own API.
 	isRead := c.class == Control || (c.class == Data && c.api != nil)
 	if isRead {
 		// The page repeats its reads every few seconds, so the audit log gets only their denials.

@@ -11,7 +11,7 @@ import (
 func (c *Call) CountWrite(stream string, bytes int) { c.count(audit.Write, stream, bytes) }
 
 func (c *Call) count(direction audit.Event, stream string, bytes int) {
-	if c.isOwn { // its maker knows on whose behalf it runs
+	if c.isOwn { // the code that made the call knows for whom it runs, and does any counting
 		return
 	}
 	var tenant string

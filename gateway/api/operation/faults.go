@@ -33,7 +33,7 @@ func (s *Service) meetLatency(ctx context.Context, streamName string) time.Durat
 	if delay > 0 {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		defer context.AfterFunc(s.Draining, cancel)() // a reset waits for all calls
+		defer context.AfterFunc(s.Draining, cancel)() // a reset of the cluster waits for all calls, so end the delay
 		_ = wait.For(ctx, delay)
 	}
 	return delay
@@ -46,9 +46,9 @@ func (s *Service) hasReplicaAt(streamName, node string) bool {
 	})
 }
 
-// meetFaults applies the faults of the stream that an operation's input names.
-//
-// A queue's call fails here and not in its reader, because it takes records before it reads them, and may find none.
+// meetFaults applies the faults of the stream that an operation's input names. Every such call can be delayed, but only the
+// record operations of queues fail here. Their reader can't apply the faults, because a receive is granted its records before it
+// reads them, and may have nothing to read.
 func (c *Call) meetFaults(in any) *kinesis.Error {
 	if !c.Config.Faults.Any() || c.isOwn {
 		return nil

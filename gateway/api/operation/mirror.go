@@ -7,8 +7,9 @@ import (
 	"shardstream/metadata"
 )
 
-// RefuseOwnMirror refuses a mirror's call to its own stream, which would look like a source that is copied completely.
-// Such calls come when a failover moves the source's host name to this cluster.
+// RefuseOwnMirror refuses a call that a mirror means for its source, but that has reached the mirror's own stream. That happens
+// when a failover moves the source's host name to this cluster. The mirror would compare the stream with itself, and conclude
+// that it has copied everything.
 func (c *Call) RefuseOwnMirror(v *metadata.Stream) *kinesis.Error {
 	if v.Mirror == nil || c.Header.Get(kinesis.MirrorHeader) != v.Mirror.Id {
 		return nil

@@ -22,8 +22,8 @@ func (c *Call) isUnique(signed sigv4.Unverified) bool {
 	return ok && signed.SignsAttempt && !signed.Presigned
 }
 
-// BatchID returns the request id for a put's batches. If the signature is unique, all gateways
-// derive the same id from it, so that the shard's leader treats a replay as a repeat (I22).
+// BatchID returns the request id for a put's batches. If the signature is unique, all gateways derive the same id from it, so
+// that the shard leader deduplicates a replay like a retry.
 func (c *Call) BatchID() [16]byte {
 	if c.who == nil || c.inSession {
 		return c.ID
@@ -36,7 +36,8 @@ func (c *Call) BatchID() [16]byte {
 	return stream.SignedID([16]byte(sum[:]))
 }
 
-// twinDelay is how far apart two calls may arrive that a client has signed in the same second.
+// twinDelay is how far apart two equal calls may arrive that a client has signed in the same second. Within that time, a repeated
+// signature passes unless it is unique.
 const twinDelay = 5 * time.Second
 
 // replayed is an error that SDKs retry, with a new signature. So a call still succeeds if a proxy

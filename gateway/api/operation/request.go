@@ -20,6 +20,7 @@ const (
 
 	xmlUnknown = "<UnknownOperationException/>\n"
 
+	// Coral is the name that AWS's front end has in its errors. It sends these bodies for the content type application/json.
 	coralSerialization = `{"Output":{"__type":"com.amazon.coral.service#SerializationException"},"Version":"1.0"}`
 	coralUnknown       = `{"Output":{"__type":"com.amazon.coral.service#UnknownOperationException"},"Version":"1.0"}`
 )
@@ -98,8 +99,10 @@ func (c *Call) run(serve Handler) (failure *kinesis.Error) {
 	if c.Config.Tracer != nil {
 		c.beginSpan()
 	}
+	// The transport had no memory for the body, and has kept only its hash for the signature. The connection is authenticated
+	// now, so a retry gets memory from the access key's share.
 	if c.DroppedHash != nil {
-		return transport.Busy() // the retry will get memory from its key's share
+		return transport.Busy()
 	}
 	if failure := c.refuseReplay(); failure != nil {
 		return failure
@@ -127,6 +130,8 @@ func (c *Call) run(serve Handler) (failure *kinesis.Error) {
 // sortOut returns the request's format. If the request is not a Kinesis call,
 // it also returns the error reply. Otherwise the reply has status 0, and the
 // caller must still authenticate the request.
+//
+// The statuses and the bodies of these errors imitate AWS, which chooses them by the content type.
 func (c *Call) sortOut(t target) (kinesis.Format, transport.Reply) {
 	contentType := transport.MediaType(c.Header.Get("Content-Type"))
 	if len(c.Body) == 0 && c.DroppedHash == nil {

@@ -5,6 +5,9 @@ import (
 	"shardstream/metadata"
 )
 
+// A standby consumer is a mapping, a queue or a channel of a mirror that does nothing until a failover promotes the mirror. An
+// active consumer of a mirror may process the same records as the consumers at the source's site.
+
 // WantsStandby reports whether the request has kinesis.StandbyHeader.
 func (c *Call) WantsStandby() bool { return c.Header.Get(kinesis.StandbyHeader) == "true" }
 

@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	maxChunks = 8 // for one shard of one queue
+	// maxChunks limits the chunks of one shard of one queue, all of which find may have to search.
+	maxChunks = 8
 	// maxIdle is the time without a read after which a shard leaves the cache, because its key may never be used again.
 	maxIdle = time.Minute
 
@@ -57,10 +58,10 @@ type cacheKey struct {
 	shard  *pb.Shard
 }
 
-// cache keeps the latest reads of each shard. Without it, a batch of 500 records would be read 50
-// times.
+// cache keeps the latest reads of each shard. A leader sends whole batches, but a receive takes 10 records by default. Without
+// the cache, 50 receives would each read the same batch of 500 records.
 type cache struct {
-	limit int
+	limit int // for cost, in bytes
 
 	mu     sync.Mutex // protects all below, and the shards' chunks
 	shards map[cacheKey]*list.Element
@@ -92,7 +93,8 @@ func (c *cache) find(key cacheKey, o stream.Offset) (record, bool) {
 	return record{}, false
 }
 
-// turn returns the semaphore for reads of a shard.
+// turn returns the semaphore for reads of a shard. An eviction can drop the shard while a receive holds its semaphore, and the
+// next receive then gets a new one. That is harmless, because the semaphore only avoids duplicate reads, and guards no data.
 func (c *cache) turn(key cacheKey) chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -107,7 +109,9 @@ func (c *cache) add(key cacheKey, added chunk) {
 	s := c.touchLocked(key)
 	s.chunks = append(s.chunks, added)
 	c.cost += added.cost
-	// A shard's used chunks must not push out the newest chunks of other shards.
+	// If the cache is full, this shard first gives up its own older chunks, whose records have probably been delivered, so that
+	// they do not push out the newest chunks of other shards. That leaves it the new chunk and the previous one, where concurrent
+	// receives may still have their records. Only evictLocked drops those two.
 	for len(s.chunks) > maxChunks || (len(s.chunks) > 2 && c.cost > c.limit) {
 		c.dropChunkLocked(s)
 	}
@@ -132,6 +136,8 @@ func (c *cache) dropChunkLocked(s *cachedShard) {
 	s.chunks = slices.Delete(s.chunks, 0, 1)
 }
 
+// evictLocked drops chunks of the least recently read shard, and then the shard itself, until the cache is within its limit and
+// has no idle shard.
 func (c *cache) evictLocked() {
 	for c.order.Len() > 0 {
 		s := c.order.Back().Value.(*cachedShard)

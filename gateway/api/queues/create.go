@@ -99,9 +99,9 @@ func newQueue(in *kinesis.CreateQueueInput, standby bool) (*pb.Queue, *kinesis.E
 
 // locateStarts returns the queue's first offset in each shard where that offset is above 0.
 //
-// The shards and their recoveries come from v, which is older than the offsets (Q1). So the children
-// of a concurrent reshard start at 0, and the queue leader notices a concurrent recovery, which can
-// give new records offsets below the start.
+// The shards and their numbers of recoveries come from v, which is older than the offsets. That order keeps the queue from
+// skipping a record. The children of a concurrent reshard are not in v, so they start at 0. A concurrent recovery can give new
+// records offsets below the start, and the queue leader notices it because the stored number is then too low.
 func locateStarts(c *operation.Call, m *metadata.View, v *metadata.Stream, q *pb.Queue) (map[uint32]*pb.QueueStart, *kinesis.Error) {
 	if q.Position == kinesis.QueueStartingPositionTypeTrimHorizon {
 		return nil, nil

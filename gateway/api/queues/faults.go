@@ -5,8 +5,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// injectRedeliveries makes some acknowledgements hand their records back instead, and still succeed. That delivery does not count
-// (Q5), so the fault makes no dead letter of a record that a worker has finished.
+// injectRedeliveries applies the fault Redeliver: some acknowledgements succeed, but give their records back to the queue. Such a
+// delivery does not count towards MaxReceiveCount, so the fault never turns a finished record into a dead letter.
 func (c queueCall) injectRedeliveries(streamName string, settlements []*pb.Settlement) {
 	active := c.Config.Faults.OfStream(streamName)
 	if active == nil || c.dead {

@@ -69,8 +69,8 @@ func (s *signer) receipt(handle string) *pb.Receipt {
 	return r
 }
 
-// recordID returns the RecordId of the record at offset o of a batch. The batch's epoch separates
-// records that have the same offset after a recovery (I4, Q11).
+// recordID returns the RecordId of the record at offset o of a batch. A record has the same id in all queues. The batch's epoch
+// separates records that have the same offset after a recovery.
 func recordID(cluster string, batch stream.Batch, o stream.Offset) string {
 	b := append(make([]byte, 0, 64), cluster...)
 	b = binary.BigEndian.AppendUint64(b, uint64(batch.Shard().Stream))

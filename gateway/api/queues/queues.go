@@ -1,9 +1,14 @@
-// Package queues serves the operations of queues. In the metadata, a queue is its ledger: an internal
-// stream with one shard. The queue leader decides who gets which record. This package reads the
-// records from their shards, and issues and checks handles.
+// Package queues serves the operations of queues. It uses these terms:
+//   - In the metadata, a queue is its ledger: an internal stream with one shard. That shard's leader is the queue leader, which
+//     decides who gets which record.
+//   - A grant is the queue leader's response to a receive. It has deliveries, each of which names a record by a receipt but has
+//     no data. This package reads the records from their shards.
+//   - A handle is a signed receipt, which the client gets with the record.
+//   - A settlement tells the queue leader what to do with a delivery, such as to acknowledge it or to take it back.
 //
-// The gateway returns a grant only if the client certainly did not get the record (Q5). It reports a
-// record as gone only if the shard's leader or the metadata has said so (Q1).
+// The gateway gives a delivery back only if the client certainly did not get the record, because that delivery then does not
+// count towards MaxReceiveCount. It reports a record as gone only if the shard leader or the metadata has said so, because the
+// queue then skips the record permanently.
 package queues
 
 import (

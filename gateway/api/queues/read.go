@@ -118,6 +118,7 @@ func (r *finder) load(key cacheKey, d *pb.Delivery) (_ record, goneTo stream.Off
 	defer buffer.Release()
 
 	count := r.limit
+	// First deliveries go through the shard in order, so the next receives will need the following records.
 	if d.Count == 1 {
 		count = aheadRecords
 	}
@@ -152,13 +153,14 @@ func (r *finder) load(key cacheKey, d *pb.Delivery) (_ record, goneTo stream.Off
 }
 
 func (r *finder) read(s *pb.Shard, from stream.Offset, count uint32, buffer *reader.Buffer) (reader.Page, error) {
+	// One read of every shard of the stream should fill at most a quarter of the cache.
 	fetch := reader.Size{Records: int(count), Bytes: max(1, min(aheadBytes, r.cache.limit/4/len(r.queue.Source.Shards)))}
 	query := reader.Query{From: uint64(from), Committed: true, Fetch: fetch, Payment: reader.PayLater}
 	page, err := r.source.Read(r.Context(), r.target(s), query, buffer)
 	if errors.Is(err, shardread.ErrNoMemory) {
 		return page, errBusy
 	}
-	if operation.KindOf(err) == stream.NotFound { // only the metadata decides that a shard has expired (I17)
+	if operation.KindOf(err) == stream.NotFound { // only the metadata decides that a shard has expired
 		err = stream.Errorf(stream.Stale, "gateway.receive", "the leader does not know shard %d", s.Number)
 	}
 	return page, err

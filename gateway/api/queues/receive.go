@@ -91,9 +91,11 @@ func receive(c *operation.Call, cache *cache, in *kinesis.ReceiveQueueRecordsInp
 	return p.run()
 }
 
-// attemptOf returns the id that all attempts of the client's call share, and a number above those of
-// its earlier attempts. The id includes the access key, so that nobody can take over the records of
-// another caller.
+// attemptOf returns the id that all attempts of the client's call share, and a number above those of its earlier attempts. The
+// queue leader gives the records of an attempt to a later attempt with the same id, because the earlier response was lost. The id
+// includes the access key, so that nobody can take over the records of another caller.
+//
+// The SDK's attempt is in the upper 32 bits of the number. The lower bits count this request's calls to the queue leader.
 func attemptOf(c *operation.Call) (id []byte, number uint64) {
 	invocation, attempt := records.InvocationOf(c)
 	if attempt == 0 {
@@ -103,6 +105,7 @@ func attemptOf(c *operation.Call) (id []byte, number uint64) {
 	return sum[:16], uint64(attempt) << 32
 }
 
+// run asks for grants until it can read a granted record or the wait ends, and writes the response.
 func (p *poll) run() *kinesis.Error {
 	var unreadable error
 	for {
@@ -123,7 +126,8 @@ func (p *poll) run() *kinesis.Error {
 		if unreadable != nil {
 			pause = unreadablePause
 		}
-		// Another receive must not get the records before they are returned, or this delivery counts.
+		// Give the records back by the end of their visibility timeout. After that, another receive could get them, and this
+		// delivery would count towards MaxReceiveCount. The rest of the pause follows afterwards.
 		_ = wait.For(p.waiting, min(pause, p.visibility))
 		p.giveBack(a.rest, answerGrace)
 		_ = wait.For(p.waiting, pause-p.visibility)
@@ -159,11 +163,12 @@ func (p *poll) grant() ([]*pb.Delivery, error) {
 type collected struct {
 	records  []kinesis.QueueRecord
 	receipts []*pb.Receipt    // of records
-	bytes    int              // of the records' data and keys; reserved from Service.Receives
+	bytes    int              // of the records' data and keys; reserved from ReadMemory.Receives
 	rest     []*pb.Settlement // for the other deliveries
 	err      error            // why the first unreadable record is unreadable
 }
 
+// leave notes that a delivery goes back to the queue.
 func (a *collected) leave(r *pb.Receipt) {
 	a.rest = append(a.rest, &pb.Settlement{Action: pb.Settlement_ACTION_RETURN, Receipt: r})
 }

@@ -14,15 +14,15 @@ import (
 // Smaller batches than these, in bytes, rarely gain enough.
 const minS2Batch, minZstdBatch = 1024, 256
 
-// maxDoublings limits the pause of a stream that does not compress. It still tries one byte in 64.
+// maxDoublings limits the pause of a stream whose batches keep missing. The gateway still tries one byte in 64.
 const maxDoublings = 6
 
 // attempts remembers which streams have not compressed lately. Of two streams with the same slot, the
 // later miss wins. A race only changes when a stream tries again.
 type attempts [4096]struct {
-	stream atomic.Uint64
-	misses atomic.Int64 // in a row
-	pause  atomic.Int64 // in bytes, so that small batches don't spoil the gain of large ones
+	stream atomic.Uint64 // the id of the stream that has missed, or 0
+	misses atomic.Int64  // in a row
+	pause  atomic.Int64  // in bytes, so that small batches don't spoil the gain of large ones
 }
 
 // isDue reports whether to try a codec on a stream's next batch.
@@ -35,7 +35,8 @@ func (a *attempts) isDue(id uint64, codec stream.Codec, size int) bool {
 	return s.stream.Load() != id || s.pause.Add(-int64(size)) < 0
 }
 
-// note records the outcome of an attempt.
+// note records the outcome of an attempt on a batch of size bytes. After the first miss in a row, the stream does not pause.
+// After the next misses, it skips 1, 3, 7 and so on up to 63 times the size of the batch.
 func (a *attempts) note(id uint64, size int, gained bool) {
 	s := &a[id%uint64(len(a))]
 	if gained {

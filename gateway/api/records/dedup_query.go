@@ -12,12 +12,12 @@ import (
 	"shardstream/stream"
 )
 
-// This file prevents duplicates on AUTO streams (I22), where an SDK's retry cannot compute which
-// shards the earlier attempts chose. So the retry queries the stream: it asks every shard for the
-// call's records, and sends only the records that no shard has.
+// This file prevents duplicates on AUTO streams, where an SDK's retry cannot compute which shards the earlier attempts chose. So
+// the retry queries the stream: it asks every shard for the call's records, and sends only the records that no shard has.
 //
-// With its question, the retry takes over the call at the shard. The leader then refuses earlier attempts
-// that are still on their way, so its answer stays true. gateway/DESIGN.md lists the limits.
+// With its question, the retry takes over the call at the shard. The leader then refuses earlier attempts that are still on their
+// way, so its response stays true. A leader keeps takeovers only in memory. So an earlier attempt can still be stored as a
+// duplicate if it arrives after the retry and after a change of the leader.
 
 // dedupQuery is what a retry knows about the other attempts of its call.
 //
@@ -66,7 +66,7 @@ func (p *put) place(c *operation.Call, m *metadata.View, v *metadata.Stream, acc
 	switch {
 	case p.dedupQuery.needed:
 		again = p.askAll(c, m, v)
-	case p.auto && !p.placed && p.request != c.ID:
+	case p.auto && !p.placed && p.request != c.ID: // the request id comes from the signature
 		again = p.takeOverSignature(c, m, v)
 	}
 	if again != 0 || p.placed || p.overtaken {
@@ -133,8 +133,8 @@ func (p *put) askAll(c *operation.Call, m *metadata.View, v *metadata.Stream) (a
 	return again
 }
 
-// takeOverSignature keeps a replay of a signed first attempt from being stored in other shards. All
-// copies of the request take over its id at the same shard, and only the first copy succeeds.
+// takeOverSignature keeps a replay of a signed first attempt from being stored in other shards. All copies of the request have
+// the same request id. They take over that id at the shard to which it hashes, and only the first copy succeeds.
 func (p *put) takeOverSignature(c *operation.Call, m *metadata.View, v *metadata.Stream) stream.Kind {
 	to := v.Route(stream.HashPartitionKey(p.request[:]))
 	if to == nil || to.Node == "" {

@@ -20,7 +20,9 @@ func DeletedBefore(c *operation.Call, m *metadata.View, v *metadata.Stream, r me
 		ctx, cancel := context.WithTimeout(c.Context(), startsTimeout)
 		defer cancel()
 		data := func(_ context.Context, node string) (pb.DataClient, error) { return c.Leaders.Broker(m, node) }
-		// The range begins before the cutoff, so its first record is the shard's oldest one. Unlike a plain start, that is exact in the archive too.
+		// The range begins before the cutoff of the deletion, so its first record is the shard's oldest record. A query by time
+		// finds that offset exactly even in the archive, unlike a query without a time. An offset above 0 means that the shard
+		// has lost records.
 		responses := lag.Cluster{Meta: m, Data: data}.Ask(ctx, shards, func(_ *pb.Shard, q *pb.ProgressQuery) {
 			q.FromMs = r.FromMs
 			q.ByCopyTime = true

@@ -10,13 +10,20 @@ import (
 	"shardstream/stream"
 )
 
-// A put that is spread over many shards consists of small batches, and each batch has a fixed cost on every replica and for
-// every reader. So while the leaders are short of CPU, such puts of a stream share rounds.
+// A put that is spread over many shards consists of small batches, and each batch has a fixed cost on every replica and for every
+// reader. So while the leaders are short of CPU, such puts of a stream share rounds, which merge their batches.
 //
-// A put waits for the next tick of the cluster's clock, so all gateways start their rounds together. Its tick is at most half of
-// the pause that its producer has made since the last response. A put without a tick is eager: it queues behind other eager puts
-// if those are many. A producer is prompt if its pause is below half of a round. An eager put also waits for prompt
-// producers that have just had their responses, at most as long as their round took. So these keep sharing their rounds.
+// How long a put waits for others depends on its producer's pause, which is the time since the producer's last response:
+//   - After a long pause, the put waits for the next tick: the next multiple of an interval on the cluster's clock. So all
+//     gateways start their rounds together. The interval is at most half of the pause, which bounds how much the wait slows the
+//     producer down.
+//   - A put without such an interval is eager. It starts the round, unless many eager puts are in flight. Then it waits until few
+//     are left, or until the round has as many eager puts as are in flight.
+//   - An eager put is also prompt if its pause is less than half the duration of the last round. Its producer will probably send
+//     again right after the response. So after a round, eager puts wait for that round's prompt producers to return, at most for
+//     as long as the round took. These producers thus keep sharing their rounds.
+//
+// A round starts when the wait of any of its puts ends.
 
 const (
 	// A put is scattered if it has at least scatteredBatches batches, of at most scatteredBatchSize bytes on average. A round
@@ -26,9 +33,9 @@ const (
 	// A round starts at once when it has roundPuts puts or roundBytes bytes.
 	roundPuts  = 64
 	roundBytes = 2 << 20
-	// Ticks double from minTick to maxTick, so each long tick is a short one too.
+	// The intervals of ticks double from minTick to maxTick, so each tick of a long interval is also a tick of all shorter ones.
 	minTick, maxTick = 5 * time.Millisecond, 80 * time.Millisecond
-	// A tick is at most roundsPerTick times as long as the last round, so it grows with the overload.
+	// An interval is at most roundsPerTick times as long as the last round, so it grows with the overload.
 	roundsPerTick = 8
 	// fewEager is how many eager puts may be in flight before further ones queue.
 	fewEager = 4
@@ -50,7 +57,7 @@ type gatherer struct {
 	next          *sharedRound  // nil if no put waits
 	unfinished    int           // puts that wait or are in flight
 	eagerInFlight int           // puts
-	returning     int           // prompt producers that have had their response
+	returning     int           // prompt producers that have had their response, and have not sent their next put
 	returnLimit   *time.Timer   // sets returning to 0; nil until that is first above 0
 	overlappedAt  time.Time     // when a put last joined while another was unfinished
 	busyRound     time.Duration // how long the last round took; 0 unless its leaders were short of CPU
@@ -72,7 +79,8 @@ type sharedRound struct {
 	done         chan struct{}
 }
 
-// share returns the round in which some goroutine has called send with p. nowMs is the cluster's time.
+// share adds p to a round, and returns that round once it has been sent. The goroutine of the round's first put calls its send
+// function for all puts. nowMs is the cluster's time.
 func (g *gatherer) share(p *put, v *metadata.Stream, nowMs int64, send func([]*put) (isShortOfCPU bool)) *sharedRound {
 	r, isFirst, limit := g.join(p, v, nowMs)
 	select {
@@ -122,9 +130,10 @@ func (g *gatherer) join(p *put, v *metadata.Stream, nowMs int64) (r *sharedRound
 	return r, len(r.puts) == 1, limit
 }
 
-// tickLocked returns the tick for a put whose producer has paused for this long, or 0.
+// tickLocked returns the interval of ticks for a put whose producer has paused for this long, or 0 if the put is eager.
 func (g *gatherer) tickLocked(pause time.Duration) time.Duration {
-	// Only an overlap proves that there is another producer. An earlier put may be this producer's, on another connection.
+	// Waiting gains nothing without another producer. Only puts that overlapped during this producer's pause prove that there is
+	// one, because an earlier put alone may be this producer's, on another connection.
 	if hasCompany := time.Since(g.overlappedAt) < min(pause, maxTick); !hasCompany {
 		return 0
 	}
@@ -185,6 +194,7 @@ func (g *gatherer) finish(r *sharedRound, isShortOfCPU bool) {
 	g.startIfDueLocked()
 }
 
+// awaitReturnLocked makes eager puts wait for this many more prompt producers, at most for as long as the last round took.
 func (g *gatherer) awaitReturnLocked(producers int) {
 	if producers == 0 {
 		return

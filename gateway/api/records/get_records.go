@@ -236,9 +236,14 @@ func memoryPart(atTip bool) string {
 // holdRead reserves memory for a read, and returns how many records and bytes
 // the read may request. If many consumers catch up at once, most of them get
 // smaller answers or wait. Other operations do not use this budget.
+//
+// A read gets the full size only while half of the budget is free, which leaves the rest to smaller reads. Only a read of the
+// smallest size waits for memory.
 func holdRead(c *operation.Call, reads membudget.Share, limit int, atTip bool) (records, bytes int, err error) {
 	spare := c.ReadMemory.Reads.Size / 2
-	if reads.IsPartEmpty() { // readers of another stream can hold half of the budget while they wait for a disk
+	// A stream that holds no memory yet needs only a quarter to be free, because readers of another stream can hold half of the
+	// budget while they wait for a disk.
+	if reads.IsPartEmpty() {
 		spare /= 2
 	}
 	if c.HasRoom(maxReadBytes) && reads.Has(spare) && reads.TryAcquire(maxReadBytes) {

@@ -149,8 +149,11 @@ func position(c *operation.Call, t leaders.Target, kind string, number *string, 
 	return locateOffset(c, t, pb.Position_POSITION_AT_TIME, int64(*at))
 }
 
-// offsetOf converts a sequence number of this shard to an offset. The number's
-// counter is the offset plus one; counter 0 means the start of the shard. Only the leader can find a mirrored number.
+// offsetOf converts a sequence number of this shard to an offset. The number's counter is the record's offset plus one, and
+// counter 0 means the start of the shard. A number with Behind lies after its record. The numbers of a mirrored shard come from
+// its source, so only the leader can find their offsets.
+//
+// The version is that of AWS's layout of sequence numbers. This cluster issues only version 2.
 func offsetOf(c *operation.Call, t leaders.Target, text string, after bool) (stream.Offset, *kinesis.Error) {
 	shard := stream.ShardName(t.Shard.Number)
 	n, err := stream.ParseSequence(text)
@@ -163,6 +166,7 @@ func offsetOf(c *operation.Call, t leaders.Target, text string, after bool) (str
 		return 0, kinesis.InternalFailure()
 	case n.Version != 2 || !metadata.MayBeCreatedAt(t.Stream.Stream, t.Shard, n.Created):
 		return 0, kinesis.ForeignStreamSequence(text, shard, t.Stream.Name, t.Account)
+	// The number comes from the source, and sorts above all numbers that the promoted shard issues.
 	case t.Shard.Promoted && n.Created > metadata.PromotedSecond(t.Shard) && dropsLowerNumbers(c):
 		safe := stream.StartSequence(t.Shard.Number, metadata.PromotedSecond(t.Shard))
 		return 0, kinesis.SequenceAbovePromotion(text, shard, t.Stream.Name, safe.String())
@@ -181,8 +185,8 @@ func offsetOf(c *operation.Call, t leaders.Target, text string, after bool) (str
 	return stream.Offset(n.Counter - 1), nil
 }
 
-// dropsLowerNumbers reports whether the caller is a library that silently drops each record whose sequence number is
-// below its checkpoint. Other callers can continue at a checkpoint that is above all records of a promoted shard (M6).
+// dropsLowerNumbers reports whether the caller is a library that silently drops each record whose sequence number is below its
+// checkpoint. Other callers can continue at a checkpoint that is above all records of a promoted shard, and skip no new record.
 func dropsLowerNumbers(c *operation.Call) bool {
 	agent := c.Header.Get("User-Agent")
 	return strings.Contains(agent, "amazon-kinesis-client-library") || strings.Contains(agent, "spring-cloud-aws")

@@ -16,8 +16,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// This file tells a mirror which of its iterators are idle (kinesis.IdleHeader), with one call to each broker. It explains nothing:
-// the mirror calls GetRecords for every other iterator, and gets its records or its error there.
+// This file tells a mirror which of its iterators are idle, which means that GetRecords would return nothing new for them
+// (kinesis.IdleHeader). That takes one call to each broker instead of one for each shard. After any doubt or failure, an iterator
+// counts as not idle. The mirror then calls GetRecords with it, and gets the records or the error there.
 
 const (
 	// idleTimeout keeps an unresponsive leader from delaying the shards of other leaders.
@@ -65,6 +66,7 @@ func mayBeIdle(c *operation.Call, authorized leaders.Target, i token.Iterator) b
 	if t.Stream != authorized.Stream || t.Shard.GetState() != pb.ShardState_SHARD_STATE_OPEN {
 		return false
 	}
+	// Only GetRecords issues a new iterator, so the mirror must call it well before this iterator expires.
 	needsRenewal := c.Clock.NowMs()-i.IssuedMs() > kinesis.TokenLifetime.Milliseconds()/2
 	hasFaults := c.Config.Faults.OfStream(t.Stream.Name) != nil
 	return !needsRenewal && !hasFaults && !isRecoveredSince(c, t, i)

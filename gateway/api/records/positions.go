@@ -14,8 +14,8 @@ import (
 // locators is how many shard leaders one call of Positions asks at a time.
 const locators = 16
 
-// Positions returns the offset of a position in each shard of a stream, by shard number. kind is
-// TRIM_HORIZON, LATEST or AT_TIMESTAMP. A shard that clients can't see has offset 0.
+// Positions returns the offset of a position in each shard of a stream, in the order of v.Shards. kind is TRIM_HORIZON, LATEST or
+// AT_TIMESTAMP. A shard that clients can't see has offset 0.
 //
 // For AT_TIMESTAMP, call AwaitTime before you get m. Otherwise v would lack the children of a reshard during the wait.
 func Positions(c *operation.Call, m *metadata.View, v *metadata.Stream, kind string, at kinesis.Timestamp) ([]stream.Offset, *kinesis.Error) {

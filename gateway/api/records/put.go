@@ -34,7 +34,7 @@ import (
 // The request's goroutine owns the put until recycle, but lends it to the sender of a shared round (gather.go). The goroutines
 // that send starts change only their own node's groups, and end before send returns. A group lasts for one round.
 
-// putRecordState tracks one record of a put across attempts.
+// putRecordState tracks one record of a put across its rounds.
 type putRecordState struct {
 	key      []byte
 	explicit []byte // the explicit hash key, or nil
@@ -44,9 +44,9 @@ type putRecordState struct {
 
 	hash   stream.HashKey
 	routed bool  // hash comes from the keys, and not from spread
-	group  int32 // index in put.groups for this attempt, or -1 if the record waits
+	group  int32 // index in put.groups for this round, or -1 if the record waits
 	done   bool
-	sent   bool // an earlier attempt sent the record
+	sent   bool // an earlier round sent the record
 	part   bool // the record is in the admitted part of a throttled batch
 	// perhapsIn is 1 + the number of a shard that may have stored the record
 	// without confirming it, or 0 if there is no such shard.
@@ -75,7 +75,7 @@ func (r *putRecordState) appendData(dst []byte) ([]byte, error) {
 	return r.blob.AppendTo(dst)
 }
 
-// putGroup holds the records that one attempt sends to one shard.
+// putGroup holds the records that one round sends to one shard.
 type putGroup struct {
 	shard *pb.Shard
 	node  string
@@ -86,9 +86,8 @@ type putGroup struct {
 	count   int
 	size    int          // batch size in bytes
 	batch   stream.Batch // plain; part of put.plain
-	// repeat means that an earlier attempt sent some of the records. sent means
-	// that this attempt called Append. doubt means that the leader may have
-	// stored the batch despite an error.
+	// repeat means that an earlier round sent some of the records. sent means that this round called Append. doubt means that the
+	// leader may have stored the batch despite an error.
 	repeat, sent, doubt bool
 	part                bool // the batch is the admitted part of a throttled batch
 
@@ -128,7 +127,7 @@ type put struct {
 	asked      []uint32 // closed shards that have answered FindRepeat for this request
 	shared     *shared
 	held       []bool // for each route, whether its records wait for a parent's FindRepeat
-	parts      int    // number of attempts in which a leader admitted only part of a batch
+	parts      int    // number of rounds in which a leader admitted only part of a batch
 
 	auto       bool             // the stream's record distribution was AUTO when the put began
 	placed     bool             // all records have their hash keys
@@ -241,6 +240,7 @@ func (p *put) prepare(op kinesis.Op, v *metadata.Stream) *kinesis.Error {
 	total, limit := 0, maxRecordSize(v)
 	for i := range p.records {
 		r := &p.records[i]
+		// In an AUTO stream, only the KPL's aggregates are routed by their keys; see spread.go.
 		r.group, r.routed = -1, !p.auto || r.isAggregate()
 		switch {
 		case !r.routed:
@@ -320,6 +320,7 @@ func (p *put) route(v *metadata.Stream) (waiting, missing int) {
 	return waiting, missing
 }
 
+// decodes reports whether the data of each record decodes, and has the length that the scanner has found.
 func (p *put) decodes() bool {
 	data := transport.GetBuffer(0)
 	defer func() { transport.PutBuffer(data) }()
@@ -374,9 +375,8 @@ func (p *put) build(v *metadata.Stream) bool {
 	return true
 }
 
-// takeKey sets the put's data key if the stream is encrypted. All attempts use
-// this key. That is safe because the metadata keeps a retired key a day longer
-// than its records.
+// takeKey sets the put's data key if the stream is encrypted. All rounds use this key, even if the stream gets another. That is
+// safe because the metadata keeps a retired key a day longer than its records.
 func takeKey(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, account string) *kinesis.Error {
 	if v.DataKey == 0 {
 		return nil

@@ -10,10 +10,12 @@ import (
 	"shardstream/metadata"
 )
 
-// Behaviour: after a reshard, an aggregate of the KPL can land in a shard that lacks some of its keys. It is stored, but the KCL
-// and our readers drop it, so the KPL must send all its user records again. Versions 0.15.11 to 1.1.0 do that only if they do not
-// know the shard in the result. Otherwise they take the user records that fit that shard for delivered. So the KPL's result for
-// such an aggregate names a shard that no stream has. An error would not do, because the KPL would keep its outdated list of shards.
+// Behaviour: after a reshard, an aggregate of the KPL can land in a shard whose hash range lacks some of its keys. The aggregate
+// is stored, but the KCL and our readers drop it, so the KPL must send all its user records again.
+//
+// Versions 0.15.11 to 1.1.0 of the KPL do that only if they do not know the shard in the result. Otherwise they assume that the
+// user records within that shard's range were delivered. So the result for such an aggregate names a shard that no stream has. An
+// error would not do, because the KPL would keep its outdated list of shards.
 
 // unknownShard is above the number of any shard.
 const unknownShard = math.MaxUint32

@@ -1,4 +1,14 @@
-// Package records implements the operations that store and read records.
+// Package records implements the operations that store and read records. It uses these terms:
+//   - A call is what an application asks of its SDK. The SDK makes one or more attempts, which share an invocation id.
+//   - A put is one attempt at the gateway. It sends its records to the shard leaders in one or more rounds.
+//   - A put is first parsed by a fast scanner, which leaves the data encoded. If that fails, the exact decoder parses the body
+//     again, and produces AWS's errors.
+//   - In an AUTO stream, the gateway chooses the shards instead of the partition keys.
+//   - A recovery brings an offline shard back, and can lose its newest records. New records then reuse their offsets.
+//   - A mirrored shard has copies of a source's records, with the source's sequence numbers. After its promotion, it takes puts.
+//
+// Labels such as I22 name invariants. I19: an acknowledgement covers exactly the records that the gateway sent. I21: a shard that
+// was split or merged has a final offset. I22: a put that can be recognised as a retry is stored only once.
 package records
 
 import (
@@ -77,6 +87,7 @@ func putAll(c *operation.Call, p *put, name, arn, ordering string) *kinesis.Erro
 	c.MeetLatency(a.Name)
 	p.invocation, p.attempt = InvocationOf(c)
 	m, v, account, failure := putTarget(c, a, p.largest())
+	// A retry must know whether the stream has just become AUTO, which only an on-demand stream can.
 	if failure == nil && p.attempt > 1 && v.Mode == pb.StreamMode_STREAM_MODE_ON_DEMAND {
 		refresh(c)
 		m, v, account, failure = putTarget(c, a, p.largest())

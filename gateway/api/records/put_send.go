@@ -178,7 +178,7 @@ func (p *put) settle(c *operation.Call, v *metadata.Stream, account string) (aga
 			g.admitted--
 			r.part = true
 			p.parts = parts + 1
-			// A retry can get this answer for records that the first attempt stored.
+			// The record is in doubt, because a leader can also throttle a retry whose records an earlier attempt has stored.
 			r.perhapsIn, p.doubt = int64(g.shard.Number)+1, true
 		case !leaders.MayRetry(g.kind):
 			if g.kind == stream.Throttled {

@@ -14,9 +14,13 @@ import (
 	"shardstream/stream"
 )
 
-// Behaviour: after the recovery of an offline shard, or after disks have returned from snapshots, new records take the offsets of the
-// lost records. A client can't continue after a lost record, because it would skip them (metadata.Checkpoint). So it gets an error
+// Behaviour: after the recovery of an offline shard, or after disks have returned from snapshots, new records take the offsets of
+// the lost records. A client can't continue after a lost record, because it would skip those new records. So it gets an error
 // until an operator rewinds it. An iterator counts as expired instead, so that the client presents its sequence number.
+//
+// The client's position is a metadata.Checkpoint. The metadata lists recoveries, but knows nothing of snapshots. So the gateway
+// also asks the shard leader about the checkpoint's witness, which is the record just before the position. If the witness arrived
+// after the client got its position, it has replaced the record that the client read.
 
 // StartOfReader is like Position, but refuses the sequence number of a lost record.
 func StartOfReader(c *operation.Call, t leaders.Target, kind string, number *string, at *kinesis.Timestamp) (stream.Offset, *kinesis.Error) {
@@ -41,8 +45,9 @@ func RefuseLost(c *operation.Call, t leaders.Target, number string) *kinesis.Err
 	return refuseIfLost(c, t, checkpoint, refusal)
 }
 
-// refuseLostIterator refuses an iterator whose position is lost. page is the result of a read from that position. It usually
-// shows that the position is valid, because the record before it is no newer than the page's first record.
+// refuseLostIterator refuses an iterator whose position is lost. page is the result of a read from that position, and usually
+// saves the question to the leader. The witness is no newer than the page's first record. So if that record is older than the
+// iterator, the position is valid.
 func refuseLostIterator(c *operation.Call, t leaders.Target, i token.Iterator, page shardread.Page) *kinesis.Error {
 	checkpoint := metadata.CheckpointOfIterator(t.Shard, uint64(i.Offset), i.IssuedMs()).BeforeRestart(c.Metacache.Load(), latestShard(c, t))
 	arrivalMs := page.LastArrivalMs
@@ -113,8 +118,9 @@ func judge(ctx context.Context, c *operation.Call, data pb.DataClient, t leaders
 		return checkpoint.PrecedesRecovery(shard, c.Clock.LatestMs()), nil
 	}
 	query := &pb.ProgressQuery{Shard: &pb.ShardRef{StreamId: shard.StreamId, Shard: shard.Number}, Offsets: []uint64{witness}}
-	// Sequences loads the record's chunk, so that its arrival time is exact. That can refute only a checkpoint that is older than
-	// some archived record, whose client needs the archive anyway.
+	// With Sequences, the leader loads an archived witness from the archive, so that its arrival time is exact and not an
+	// estimate. That matters only if some archived record is newer than the checkpoint, and the client then needs the archive
+	// anyway.
 	query.Sequences = witness < metadata.ArchivedEnd(shard) && checkpoint.Precedes(metadata.ArchivedMs(shard))
 	response, err := data.Progress(ctx, &pb.ProgressRequest{Shards: []*pb.ProgressQuery{query}})
 	if err != nil {

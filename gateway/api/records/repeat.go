@@ -49,7 +49,7 @@ func forgotten(c *operation.Call) int64 {
 // kind. Otherwise it returns 0.
 func askParents(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream) (again stream.Kind) {
 	p.held = p.held[:0]
-	fromSDK := p.invocation != [16]byte{} && (p.attempt > 1 || v.ClosedMs >= forgotten(c))
+	fromSDK := p.invocation != [16]byte{} && (p.attempt > 1 || v.ClosedMs >= forgotten(c)) // a parent may have another attempt
 	mayBeStored := fromSDK || p.doubt
 	if !mayBeStored || p.dedupQuery.needed { // a dedup query includes the parents
 		return 0
@@ -150,6 +150,8 @@ func findRepeat(c *operation.Call, m *metadata.View, v *metadata.Stream, request
 func (p *put) found(counts *metrics.Stream, s *pb.Shard, r *pb.FindRepeatResponse) {
 	offset := stream.Offset(r.BaseOffset)
 	for _, ordinal := range r.Ordinals {
+		// An ordinal is the record's index in the request. A dedup query does not know the hash keys that earlier attempts chose,
+		// so it can't check the shard's range.
 		if i := int(ordinal); i < len(p.records) && !p.records[i].done && (p.dedupQuery.needed || metadata.HashRange(s).Contains(p.records[i].hash)) {
 			p.succeed(counts, i, stream.RecordSequence(s.Number, metadata.SecondOfPuts(s), offset, r.ArrivalMs/1000))
 		}

@@ -9,9 +9,11 @@ import (
 	"shardstream/stream"
 )
 
-// This file tells a mirror or the command tail what a trim has deleted. Other clients see trimmed records as expired.
+// This file tells a mirror or the command 'shardstream tail' what a trim has deleted. A trim makes a stream's older records
+// expire early, and other clients see them only as expired.
 
-// reportTrim returns the trim field for a page, or nil unless the caller asks for it and reads a trimmed stream, or insists on the field.
+// reportTrim returns the trim field for a page that was read from an offset. It returns nil if the request lacks
+// kinesis.TrimsHeader. It also returns nil for a stream that was never trimmed, unless the header is kinesis.TrimsAlways.
 func reportTrim(c *operation.Call, t leaders.Target, from stream.Offset, p shardread.Page) (*kinesis.Trim, *kinesis.Error) {
 	wanted := c.Header.Get(kinesis.TrimsHeader)
 	if wanted == "" {

@@ -93,6 +93,7 @@ func (r resource) commit(c *operation.Call, command *pb.Command) *kinesis.Error 
 		return c.Fail(err, subject)
 	}
 	add := command.GetAddTags()
+	// The limit in the result tells the limit of tags from other limits.
 	tooManyTags := add != nil && stream.Kind(result.Error) == stream.LimitExceeded && result.Limit == uint64(add.Limit)
 	switch {
 	case tooManyTags && r.queue != nil:

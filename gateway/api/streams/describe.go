@@ -351,7 +351,9 @@ func trimHorizon(v *metadata.Stream) (ms int64) {
 	if i := slices.IndexFunc(v.Shards, metadata.IsListed); i < 0 || !v.Shards[i].Mirrored {
 		return max(v.CreatedMs, v.ExpiredMs+1)
 	}
-	for _, s := range v.Shards { // the closing times of mirrored shards are not those of the source
+	// The closing times of mirrored shards are not those of the source. So use the latest creation among the shards that have no
+	// listed parent.
+	for _, s := range v.Shards {
 		if metadata.IsListed(s) && !slices.ContainsFunc(s.Parents, isListed) {
 			ms = max(ms, s.CreatedMs)
 		}
@@ -359,7 +361,8 @@ func trimHorizon(v *metadata.Stream) (ms int64) {
 	return ms
 }
 
-// openUntil returns the last millisecond in which a closed shard was open.
+// openUntil returns the last millisecond in which a closed shard was open. The closing time of a mirrored shard is not that of
+// the source, so the creation of its first child counts instead.
 func openUntil(v *metadata.Stream, s *pb.Shard) int64 {
 	if s.Mirrored {
 		i, _ := metadata.ShardIndex(v.Shards, s.Number)

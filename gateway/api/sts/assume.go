@@ -48,7 +48,7 @@ func assume(c *operation.Call, action string) *kinesis.Error {
 	return nil
 }
 
-// userID returns a session's id in AWS's form: the role's id and the session's name.
+// userID returns a session's id in AWS's form: the role's id and the session's name. A role's id is AROA and 17 characters.
 func userID(s *credentials.Session) string {
 	sum := sha256.Sum256([]byte(s.Role))
 	return "AROA" + base32.StdEncoding.EncodeToString(sum[:])[:17] + ":" + s.Name

@@ -53,7 +53,7 @@ func startSession(c *operation.Call, a assumption) (*credentials.Credential, iss
 			" A role can also require claims, and email counts only with email_verified.", a.Account, a.Role, id.Subject)
 	} else {
 		user, _ := c.Credential().Principal(m.Cluster.AccountId)
-		wanted.Subject = c.Credential().AccessKey // no role lists the key of a session
+		wanted.Subject = c.Credential().AccessKey // no role lists a temporary key, so a session can't assume a role
 		denial = fmt.Sprintf("User: %s is not authorized to perform: sts:AssumeRole on resource: arn:aws:iam::%s:role/%s. "+
 			"A role must list the access key in its keys, so temporary credentials can't assume a role.", user, a.Account, a.Role)
 	}

@@ -101,13 +101,13 @@ func describe(t *pb.Table, arnPrefix, status string) object {
 // tableID returns a UUID that differs from that of an earlier table with the same name.
 func tableID(t *pb.Table) string {
 	id := sha256.Sum256(fmt.Append(nil, t.CreatedMs, "/", t.Name))
-	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80
+	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80 // the UUID's version 4 and variant
 	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:16])
 }
 
 // withThroughput adds the throughput to the description of an index, or of the table if index is "".
 func (s settings) withThroughput(index, status string, d object) object {
-	// Terraform takes other defaults of the warm throughput for a setting that it must change.
+	// Terraform expects these defaults of the warm throughput. It would take other values for a setting that it must change.
 	read, write := "0", "0"
 	warmRead, warmWrite := "12000", "4000"
 	if s[billingSetting] == onDemand {

@@ -1,5 +1,9 @@
-// Package dynamodb translates between DynamoDB's JSON protocol and the messages of the lease store.
-// It makes all checks that need no table, and refuses operations and members that the store lacks.
+// Package dynamodb translates between DynamoDB's JSON protocol and the messages of the lease store. It makes all checks that need
+// no table, and refuses operations and fields that the store lacks.
+//
+// A failed check, such as invalid or require, does not return. It panics, and Parse recovers. The error messages are DynamoDB's,
+// including their spelling, and so are the limits unless a comment says otherwise. As in those messages, a member is a field of a
+// request.
 package dynamodb
 
 import (

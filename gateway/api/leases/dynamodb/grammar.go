@@ -50,6 +50,7 @@ func operatorName(e *pb.Expression) string {
 	return strings.TrimPrefix(e.Kind.String(), "KIND_")
 }
 
+// isCondition reports whether e has a truth value. It relies on the order of pb.Expression_Kind, which has the operands first.
 func isCondition(e *pb.Expression) bool { return e.Kind >= pb.Expression_KIND_AND }
 
 func (p *parser) updating() bool { return p.member == "UpdateExpression" }
@@ -188,7 +189,7 @@ func (p *parser) primary() (e *pb.Expression) {
 			e = p.or()
 		}
 		p.expect(")")
-		if e == p.bracketed {
+		if e == p.bracketed { // as in ((a)): the inner parentheses held the same expression
 			p.invalid("The expression has redundant parentheses;")
 		}
 		p.bracketed = e

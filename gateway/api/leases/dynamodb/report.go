@@ -75,7 +75,7 @@ func (r *Request) units(table string, resp *pb.LeaseResponse) (units int) {
 		}
 	}
 	if all.Transaction {
-		return 2 * units
+		return 2 * units // as DynamoDB charges for a transaction
 	}
 	return units
 }

@@ -110,7 +110,9 @@ type createTableInput struct {
 const maxIndexes = 20
 
 func (r *Request) createTable(in *createTableInput) {
-	// lifion-kinesis always enables this. The table's description shows no encryption, and an UpdateTable that insists fails.
+	// The client library lifion-kinesis always asks for encryption, without an SSEType. The store encrypts nothing, but ignores
+	// such a request so that the library works. The table's description shows no encryption, and an UpdateTable that asks for
+	// encryption fails.
 	if sse := in.SSESpecification; sse != nil && sse.SSEType == nil {
 		sse.Enabled = false
 	}

@@ -76,7 +76,8 @@ func (s *Set) CountAtNodes(dependsOn func(node string) bool) {
 	}
 }
 
-// IsRecent reports whether a stream has a fault, or had one during a put that leaders may still remember.
+// IsRecent reports whether a stream has a fault, or had one within stream.RepeatWindow. A fault can make the attempts of a put
+// send different batches, so a retry then needs a more thorough check for duplicates.
 func (s *Set) IsRecent(name string) bool {
 	if s == nil {
 		return false

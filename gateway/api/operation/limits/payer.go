@@ -34,6 +34,7 @@ func (p Payer) meter() *quota.Meter { return p.quotas.meters.Of(p.tenant.Name) }
 // nothing and returns how long to wait.
 func (p Payer) take(k quota.Kind, n int) time.Duration {
 	m := p.meter()
+	// Calls that free space and lease calls have limiters of their own, at the same rate; see quota.Meter.
 	limiter := &m.Rates[k]
 	switch {
 	case p.op == kinesis.DeleteStream, p.op == kinesis.DeleteQueue, p.op == kinesis.DecreaseStreamRetentionPeriod:

@@ -99,11 +99,11 @@ func (q *Quotas) measureTenants(ctx context.Context, sizes *metering.Sizes) (sha
 	}
 	stored, err := sizes.Measure(ctx, q.cfg.Leaders, m, limited)
 	for _, t := range tenants.ByName {
-		var used [quota.WriteBytes]int64
+		var used [quota.WriteBytes]int64 // by kind; the kinds from WriteBytes on are rates
 		for _, v := range owned[t] {
 			used[quota.Streams]++
 			used[quota.Mappings] += int64(len(v.Mappings))
-			used[quota.Shards] += int64(v.OpenShards() + len(v.Ledgers))
+			used[quota.Shards] += int64(v.OpenShards() + len(v.Ledgers)) // each queue's ledger counts as a shard
 			used[quota.RetentionHours] = max(used[quota.RetentionHours], int64(v.RetentionHours))
 			used[quota.StoredBytes] += int64(stored[v.Id])
 		}

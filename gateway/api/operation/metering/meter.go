@@ -38,11 +38,12 @@ type backlog struct {
 	since time.Time
 }
 
-// outbox has the bytes that one broker has not acknowledged.
+// outbox has the bytes that one broker has not acknowledged. Every broker gets all reports. A report without a response may have
+// been counted, so it is sent again unchanged and with the same number, by which the broker recognises it.
 type outbox struct {
-	number  uint64  // of the report that has sending
-	sending backlog // stays as it is until then, because the broker may have counted it
-	waiting backlog
+	number  uint64  // of the latest report
+	sending backlog // the content of that report, until the broker acknowledges it
+	waiting backlog // for the next report
 }
 
 // New returns a meter. ownerOf returns the tenant that owns a stream, or "". The caller must call Run.

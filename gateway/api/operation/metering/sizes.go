@@ -55,7 +55,10 @@ func (s *Sizes) measure(ctx context.Context, l *leaders.Client, m *metadata.View
 	return sum, err
 }
 
-// growthWithin returns the growth that a size limit allows. The limit is 0 if there is none.
+// growthWithin returns a stream's predicted growth in bytes, capped at what its size limit allows. limit is 0 if there is none.
+//
+// The limit counts BlockSavings as well as the stored bytes, and both are taken to grow in proportion. So a stream that uses the
+// fraction used of its limit is full at stored/used bytes.
 func growthWithin(limit int64, stored uint64, g *pb.StoredGrowth) int64 {
 	if limit == 0 || g.GetBytes() <= 0 {
 		return g.GetBytes()

@@ -11,7 +11,7 @@ import (
 // Budgets has the budgets of a gateway's readers. A reader that needs several takes them in the order of the fields.
 type Budgets struct {
 	Reads        *membudget.Budget // for the records that GetRecords has read
-	Receives     *membudget.Budget // does the same for the receives of queues (Q10)
+	Receives     *membudget.Budget // for the records that the receives of queues have read
 	LargeBatches *membudget.Budget // for batches that exceed a reader's own reservation
 
 	Subscriptions *membudget.Budget // counts subscriptions, and not bytes

@@ -11,18 +11,22 @@ import (
 // TipLag is about how far behind a reader may be, and still count as a reader at the tip.
 const TipLag = 5 * time.Second
 
-// Tips remembers where shards ended a moment ago, so that a read can choose its share before it calls the leader. Shards can
-// displace each other, and their readers then count as readers of a backlog.
+// Tips remembers where shards ended a moment ago. A reader is at the tip of its shard if it has caught up, and such readers have
+// their own share of memory. With Tips, a read can choose its share before it calls the leader.
+//
+// Shards with the same slot displace each other, and their readers then count as readers of a backlog.
 type Tips struct {
 	seed  maphash.Seed
 	mu    sync.Mutex
 	slots [4096]tip
 }
 
+// tip has two samples of a shard's high watermark. Note takes a new sample at most once per TipLag. Has compares an offset with
+// the older sample, because even a reader that keeps up is often behind the newer sample.
 type tip struct {
 	shard        stream.ShardID
 	older, newer uint64 // high watermarks
-	newerMs      int64
+	newerMs      int64  // when newer was sampled
 }
 
 func (t *Tips) slot(id stream.ShardID) *tip {

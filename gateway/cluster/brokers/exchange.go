@@ -79,6 +79,7 @@ func (m *multiplexer[In, Out]) run(cluster string) {
 	late := time.AfterFunc(dialTimeout, func() { end(context.DeadlineExceeded) })
 	calls, err := m.dial(ctx, pb.NewAppendsClient(m.conn))
 	if err == nil {
+		// The broker's first message confirms that it has accepted the stream.
 		_, err = calls.receive()
 	}
 	if !late.Stop() || err != nil {
@@ -100,7 +101,8 @@ func (m *multiplexer[In, Out]) set(x *exchange[In, Out], running bool) {
 	m.open, m.running = x, running
 }
 
-// exchange is an open stream that many calls share.
+// exchange is an open stream that many calls share. Both sides number the requests in the order in which they are sent, from 0.
+// Results can arrive in any order, and carry those numbers.
 type exchange[In, Out any] struct {
 	cluster string
 	calls   frames[In, Out]

@@ -19,7 +19,8 @@ type File struct {
 	Faulty func() bool
 }
 
-// isInUse reports whether the gateway has the file, or has lost it. A keyring that dev has not created yet has no digest.
+// isInUse reports whether the gateway has the file, or has lost it. 'shardstream dev' creates its keyring only when it is needed.
+// Until then, the keyring has an empty digest and is not in use.
 func (f File) isInUse() bool {
 	if f.Faulty == nil {
 		return false
@@ -34,7 +35,7 @@ func (p *Pool) describeFiles() (all []*pb.GatewayFile) {
 	return all
 }
 
-// withDigests returns the context for a report.
+// withDigests returns the context for a report. It adds one header for each file, in the order of describeFiles.
 func (p *Pool) withDigests(ctx context.Context) context.Context {
 	for _, f := range p.files {
 		digest := ""

@@ -51,10 +51,12 @@ func (p *Pool) named(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, rpc.ClusterHeader, id)
 }
 
-// accept returns an error if a watched broker belongs to another cluster. If the seeds
-// resolve to the broker's address, accept allows the other cluster, so that an operator can
-// replace a cluster. But accept never returns from a recovered cluster to its predecessor, which
-// lost disks form again if they come back.
+// accept returns an error if a watched broker belongs to another cluster. If the seeds resolve to the broker's address, accept
+// allows the other cluster, so that an operator can replace a cluster.
+//
+// But accept never returns from a recovered cluster to its predecessor. A recovery or a restore founds a cluster with a new id
+// and a later RefoundedMs, whose OriginId is the id of the first cluster. If lost disks come back, they form the old cluster
+// again.
 func (p *Pool) accept(ctx context.Context, address string, c *pb.ClusterInfo) error {
 	const op = "brokers.WatchMetadata"
 	p.mu.Lock()

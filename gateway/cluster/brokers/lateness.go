@@ -7,10 +7,10 @@ import (
 	"shardstream/internal/netpath"
 )
 
-// minLate is how much longer than the distance explains a report must take to be late.
+// A report is late if it takes far longer than the route's usual round trip, even after minLate is subtracted.
 const minLate = 30 * time.Millisecond
 
-// A condition is how a route carries the gateway's reports.
+// A condition is how quickly a route carries the gateway's reports. The values are ordered from best to worst.
 type condition int
 
 const (

@@ -25,7 +25,8 @@ const (
 	// routes count only if they are lastingReports in a row.
 	lateReports    = 2
 	lastingReports = 4
-	// firstLook is the most bytes of echoes on the direct path while only late reports speak against it.
+	// firstLook is the most bytes of echoes with which the first comparison measures a direct path that is in use. Only a
+	// comparison that must confirm a change spends more.
 	firstLook = 1 << 20
 	// compareEvery is the time between two comparisons while a route works. Each one that keeps the direct path doubles it
 	// up to compareSeldom, because overload makes reports late too.
@@ -39,14 +40,18 @@ const (
 	unreachableAfter = 5 * time.Second
 )
 
-// A pathfinder keeps one route on a good path. Its reports to the broker share the connection of the puts, and so show
-// when the paths should be compared.
+// A pathfinder keeps one route on a good path. Every reportEvery, it sends a report over the connection of the puts, so the
+// report has the same delays as they have.
+//
+// If the reports fail or are often late, or if the route uses a relay, the pathfinder compares the direct path with the paths
+// through some relays. A comparison that prefers another path is a vote. The route changes after as many votes as confirmations
+// says, or at once if its present path is broken.
 type pathfinder struct {
 	pool   *Pool
 	route  *route
 	target rpc.Target
 
-	late       uint8     // a bit for each of the last reports
+	late       uint8     // a bit for each of the last eight reports, set if it was late; the newest is bit 0
 	lateAlone  uint8     // like late, but only while most routes were prompt
 	workedAt   time.Time // when the route last worked, or the broker was down
 	checkedAt  time.Time // when full-sized packets were last tried
@@ -95,7 +100,8 @@ func (f *pathfinder) isComparisonDue(via string, works bool) bool {
 	case awaitsConfirmation:
 		return true
 	case !works:
-		// Reports also time out behind the puts on a saturated link, where more probes would do harm.
+		// Each comparison doubles f.pause. So the first ones follow each other at once, and later ones are compareEvery apart.
+		// Reports also time out behind the puts on a saturated link, where more comparisons would do harm.
 		isUrgent := f.pause <= 2*compareEvery
 		return isUrgent || since >= compareEvery
 	case via != "":
@@ -128,7 +134,8 @@ func (f *pathfinder) probe(ctx context.Context) bool {
 			f.lateAlone |= 1
 		}
 	}
-	// A failed check also blocks small calls on its connection. So without a path, the comparisons look for a recovery.
+	// Repeat a failed check at once, unless the route has no path. A check that fails also blocks the small calls on its
+	// connection. So while there is no path, only the comparisons look for one, on connections of their own.
 	shouldRetry := !f.verified && !f.route.hasNoPath()
 	if time.Since(f.checkedAt) >= checkEvery || shouldRetry {
 		f.verified = netpath.Check(ctx, conn.calls) == nil
@@ -168,8 +175,11 @@ type path struct {
 
 func (p path) via() string { return p.relay.GetGrpcAddress() }
 
-// compare measures the direct path and some relays, and changes the route if another path is better.
-// A broken route does not wait for the budget, but then only checks which paths work.
+// compare measures the direct path and some relays, and changes the route if another path is better. via is the present relay,
+// and reported means that the route has passed its probe.
+//
+// Echoes need the pool's budget. Without it, a route that works puts the comparison off. A broken route can't wait, so it only
+// checks which paths work.
 func (f *pathfinder) compare(ctx context.Context, node, via string, reported bool) {
 	paths := f.candidates(via, reported)
 	hasAlternative := len(paths) > 1
@@ -194,6 +204,7 @@ func (f *pathfinder) compare(ctx context.Context, node, via string, reported boo
 		detour = &pb.Detour{NodeId: node, Via: best.relay.GetNodeId(), Slow: paths[0].works}
 	}
 	switch {
+	// No path has passed. Change nothing if the probe has passed, or if the broker may be dead but not fenced yet.
 	case !best.works && (reported || time.Since(f.workedAt) < unreachableAfter):
 	case stillWorks && best.via() != via && f.votes+1 < confirmations:
 		f.votes, f.pause = f.votes+1, compareEvery

@@ -5,6 +5,12 @@
 // The package does not know which broker leads a shard; its callers decide that. The pool retries
 // reads of metadata at other brokers. It sends a command to a second broker only if the first broker
 // has certainly not proposed it.
+//
+// The pool also routes around network faults, with these terms:
+//   - A path to a broker is either direct, or a tunnel through another broker, which is called the relay.
+//   - A route is the path that all connections to one broker use at present. A detour is a relayed or missing path.
+//   - A report is the gateway's status, which the pool sends to each broker every second. Its round trip also probes the route.
+//   - A check tests whether a path carries full-sized packets. Echoes are messages that the broker sends back, to time a path.
 package brokers
 
 import (

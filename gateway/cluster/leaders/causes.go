@@ -25,6 +25,7 @@ const beingCreated cause = "The brokers are still creating the storage for this 
 
 // WhyOffline returns the message for a shard that is offline.
 func WhyOffline(s *pb.Shard) string {
+	// s.Spare is how many in-sync replicas may lack a committed record, so a new leader needs one intact replica more than that.
 	sound := uint32(metadata.CountReplicas(s, metadata.IsIntactMember))
 	why := "The brokers that have all its records are down."
 	switch {

@@ -136,6 +136,7 @@ func (r *Cache) apply(e *pb.MetadataEvent) *metadata.View {
 	if r.pending.behind != nil {
 		base = r.pending.behind
 	}
+	// If Linearizable has detected a restore while requests saw old, an older index may replace it.
 	restored := r.restored.Load() == old
 	next := base.Apply(events)
 	isHeartbeat := next == old || (next == r.pending.behind && !restored)
@@ -153,7 +154,8 @@ func (r *Cache) apply(e *pb.MetadataEvent) *metadata.View {
 	return next
 }
 
-// show replaces the metadata that requests see. The series of new streams and consumers must exist before that.
+// show replaces the metadata that requests see. It first creates the metric series of new streams and consumers, because requests
+// use them at once.
 func (r *Cache) show(next *metadata.View) {
 	old := r.current.Load()
 	r.cfg.Metrics.FollowStreams(old.View, next)

@@ -16,7 +16,7 @@ func (r Reader) MayReuse(ctx context.Context, t leaders.Target, from uint64, bat
 		return false
 	}
 	oldestMs := metadata.ExpiredBefore(t.Metadata.Cluster, t.Stream.Stream, r.NowMs())
-	var usableKey uint32 // 0 stands for no encryption
+	var usableKey uint32 // the last data key that has passed its check; 0 stands for no encryption
 	for _, b := range batches {
 		if b.Arrival() < oldestMs {
 			return false

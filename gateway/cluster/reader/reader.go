@@ -141,7 +141,8 @@ func (r Reader) read(ctx context.Context, t leaders.Target, q Query, b *Buffer) 
 	if err := r.Permit(t); err != nil {
 		return Page{}, err
 	}
-	// Only the metadata ends a shard (I17). The intermediate shards of an UpdateShardCount have no leader to ask.
+	// Only the metadata decides that a shard has ended. That needs no leader, which the intermediate shards of an
+	// UpdateShardCount do not have.
 	if at := metadata.PositionIn(t.Shard, q.From).Resume(t.Shard); at.Ended {
 		return Page{From: at.Kept, End: at.Kept}, nil
 	}
@@ -186,7 +187,8 @@ func (r Reader) fetch(ctx context.Context, t leaders.Target, q Query, b *Buffer)
 	return stored, err
 }
 
-// limits end a page at the query's cut, and before a batch of an epoch that the Target does not know.
+// limits end a page at the query's cut, and before a batch of an epoch that the Target does not know. Such a batch may follow a
+// recovery that has reused offsets.
 func (r Reader) limits(t leaders.Target, q Query) shardread.Limits {
 	return shardread.Limits{Records: q.Cut.Records, Bytes: r.ReadLimit(q.Cut.Bytes), Epoch: t.Shard.Epoch}
 }

@@ -1,7 +1,11 @@
-// Package tails follows shards at their leaders, for subscriptions and event source mappings.
-//
-// All readers of a gateway share a few streams to each broker: for small live events, large live events and replays. A reader
-// gets one event for each credit that it sends, so a slow reader delays no other. See the gateway's DESIGN.md.
+// Package tails follows shards at their leaders, for subscriptions and event source mappings. It uses these terms:
+//   - A link is one gRPC stream (Tails) to a broker. All readers of a gateway share a few links.
+//   - A lane is a class of links: for small live events, for large live events, or for replays. A reader is live if it has caught
+//     up with its shard, and is a replay if it is far behind.
+//   - A cursor is a reader's position in its shard, which the leader keeps for one link.
+//   - A credit asks the leader for one event of a limited size. The leader sends nothing without a credit, so a slow reader
+//     delays no other. If the next batch does not fit, the event has only the batch's size (NeedsBytes), and the cursor ends.
+//   - A referral stands in an event in place of batches. It names a follower in the gateway's zone that has them.
 package tails
 
 import (

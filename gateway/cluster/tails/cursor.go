@@ -11,7 +11,8 @@ import (
 	"shardstream/stream"
 )
 
-// freeBytes is the size up to which an event needs no memory from the budget. The limit on subscriptions covers it.
+// freeBytes is the size up to which an event needs no memory from the budget. The limit on the number of subscriptions bounds the
+// memory of such events.
 const freeBytes = 16 << 10
 
 var errSilent = stream.Errorf(stream.Timeout, "gateway.subscription", "timed out waiting for a message from the leader")
@@ -62,7 +63,7 @@ func (c *Client) open(ctx context.Context, request *pb.TailRequest, stays func(*
 	}
 	u := &cursor{link: l, release: release, request: request, events: make(chan *pb.TailEvent, 1), copies: 1}
 	if len(v.DataKeys) > 0 {
-		u.copies = 2
+		u.copies = 2 // the stored batches, and their decrypted copies
 	}
 	u.ctx, u.cancel = context.WithCancelCause(ctx)
 	u.call = &leaders.NodeCall{

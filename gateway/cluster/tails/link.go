@@ -14,9 +14,6 @@ import (
 	"shardstream/stream"
 )
 
-// A cursor is one reader's place on a link. It sends a credit for each event that it wants, so the link never gets an event
-// that nobody can take. A referral names a follower in the gateway's zone from which to fetch an event's batches.
-
 type tailsCall = grpc.BidiStreamingClient[pb.TailsRequest, pb.TailsResponse]
 
 // A link is one Tails stream to a broker. It sends the credits of its cursors, and passes the events to them. It never
@@ -71,7 +68,7 @@ func (l *link) connect() (tailsCall, error) {
 	call, err := l.data.Tails(l.ctx, l.lane.connection())
 	if err == nil {
 		l.liveness.watch(call)
-		_, err = call.Recv()
+		_, err = call.Recv() // the first message confirms that the broker has accepted the stream
 	}
 	return call, err
 }

@@ -8,7 +8,9 @@ import "time"
 // burstEvents is the number of events in quick succession that a reader gets without a pause.
 const burstEvents = 5
 
-// A pace decides whether one reader is busy. It is a leaky bucket that fills with the reader's events.
+// A pace decides whether one reader is busy. It is a leaky bucket whose level is the time until emptyAt. Each event adds cost,
+// and the reader is busy while the level is above burstEvents events. The bucket holds only two events more than that, so a
+// reader that slows down soon stops being busy.
 type pace struct {
 	interval time.Duration // 0 turns pacing off; it must be well below the time after which a leader counts as silent
 	emptyAt  time.Time

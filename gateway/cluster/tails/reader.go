@@ -135,7 +135,7 @@ func (r *Reader) nextCredit(at Position) (c credit, reserves bool) {
 	}
 	reserves = r.lacksRoom || r.isReplay(at)
 	switch isAmple := r.hasAmple(c.share); {
-	case reserves && !r.started: // one batch shows whether the reader is a replay
+	case reserves && !r.started: // the first batch did not fit; its age will show whether the reader is a replay
 		c.maxBytes = r.batchBytes
 	case reserves && isAmple:
 		c.maxBytes = max(replayBytes, r.batchBytes)
@@ -219,9 +219,10 @@ func (r *Reader) noteSize(e *pb.TailEvent) {
 	bytes := shardread.EventBytes(e)
 	r.endedEarly, r.lacksRoom = shardread.EndsEarly(e), e.NeedsBytes > 0
 	isFull := r.started && r.endedEarly // compressed batches can fill a credit with few stored bytes
-	if bytes > 0 || !r.lacksRoom {      // the size of a batch does not show its age
+	if bytes > 0 || !r.lacksRoom {      // an event with only NeedsBytes does not show the lag
 		r.started = true
 	}
+	// batchBytes rises when a batch has not fitted, and falls again with smaller events.
 	if r.lacksRoom {
 		r.batchBytes = withMargin(int(e.NeedsBytes))
 	} else if bytes > 0 {
@@ -234,9 +235,11 @@ func (r *Reader) noteSize(e *pb.TailEvent) {
 	}
 }
 
-// await waits for the event of the last credit. It keeps the cursor as long as the link receives bytes, because a new
-// cursor would start at the back of the leader's queue. The leader gets its full time even if the wait for memory has used
-// up the caller's.
+// await waits for the event of the last credit, until Grace after due. It then returns ErrNotYet, or errSilent if the leader
+// counts as unresponsive.
+//
+// The leader has MaxSilence from waitBegan on, even if the wait for memory has used up the caller's time. After that, the cursor
+// still stays as long as the link receives bytes, because a new cursor would start at the back of the leader's queue.
 func (r *Reader) await(due time.Time) (*pb.TailEvent, error) {
 	if r.waitBegan.IsZero() {
 		r.waitBegan, r.delay = time.Now(), 0
@@ -248,7 +251,9 @@ func (r *Reader) await(due time.Time) (*pb.TailEvent, error) {
 		return e, err
 	}
 	overdue := time.Since(r.waitBegan) - r.cfg.MaxSilence
-	if overdue > Grace/2 { // less than Grace, because the caller's time began before waitBegan
+	// The caller's due time is usually MaxSilence after a moment just before waitBegan. So when the timer fires, overdue is a
+	// little less than Grace, and a comparison with Grace would miss an unresponsive leader.
+	if overdue > Grace/2 {
 		if !r.IsQueued() {
 			return nil, errSilent
 		}
@@ -273,6 +278,7 @@ func (r *Reader) Delay() time.Duration { return r.delay }
 // StarvesOthers reports whether the last event holds memory for which a consumer without any is waiting.
 func (r *Reader) StarvesOthers() bool { return r.held.StarvesOthers() }
 
+// withMargin adds a quarter to the size of a batch, so that a slightly larger batch still fits into the credit.
 func withMargin(bytes int) int { return bytes + bytes/4 }
 
 // readAhead lets the leader send the next event of a backlog while the caller works on this one.

@@ -13,5 +13,5 @@ func (r *Reader) Rewind() {
 	if r.credited { // the event that was read ahead would leave a gap
 		r.disconnect()
 	}
-	r.lacksRoom = true // Next must reserve memory, and open another cursor
+	r.lacksRoom = true // makes Next reserve memory first, and open another cursor at the caller's position
 }

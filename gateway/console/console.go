@@ -2,6 +2,10 @@
 //
 // The handlers are thin. Their calls pass through the same limits, authentication, quotas and audit
 // as calls of the AWS API, and each route names the rights that it needs.
+//
+// A route's handler runs only after need.check has accepted the caller. "Key" alone means an access key. An unrestricted key
+// has full access, and a restricted key is limited to some streams, actions or applications. A delivery is a consumer that the
+// cluster runs itself, such as an event source mapping, a queue or a channel (see metadata.Kinds).
 package console
 
 import (
@@ -113,7 +117,8 @@ func (s *Console) answerAPI(r *transport.Request, path string) transport.Reply {
 	return transport.Reply{Status: http.StatusOK, ContentType: "application/json", Body: r.Out, Fields: fields}
 }
 
-// run runs a call of the API, and leaves its answer in r.Out.
+// run runs a call of the API, and leaves its response in r.Out. Even a request that is refused at once goes through RunConsole,
+// under the name "none", so that it is limited, counted and audited like any other.
 func (s *Console) run(r *transport.Request, path string, fields *[]transport.Field) *kinesis.Error {
 	if failure := cmp.Or(s.refuseOtherSites(r), refuseParameters(r)); failure != nil {
 		return s.service.RunConsole(r, "none", operation.Data, func(*operation.Call) *kinesis.Error { return failure })
@@ -170,6 +175,7 @@ func (s *Console) find(method, path string) (route, map[string]string) {
 	}}, nil
 }
 
+// match reports whether a request fits a route's pattern, and returns the decoded values of the pattern's {wildcards}.
 func match(pattern, method, path string) (values map[string]string, ok bool) {
 	pattern, ok = strings.CutPrefix(pattern, method+" ")
 	if !ok || strings.Count(pattern, "/") != strings.Count(path, "/") {

@@ -45,13 +45,15 @@ func maySeeConsumer(c *operation.Call, n *lag.Consumer) bool {
 	return found && c.Allows(permission.ToSee(kind), permission.Delivery(n.Stream, d), m)
 }
 
-// maySeeApplication takes "" for an unknown stream.
+// maySeeApplication reports whether the caller may read a consumer application's lease table, and list the shards of its
+// stream. The table's name is name up to the first slash. stream is "" if it is unknown, and then only the table is checked.
 func maySeeApplication(c *operation.Call, name, stream string) bool {
 	table, _, _ := strings.Cut(name, "/")
 	return c.MayOnApplication(permission.ReadLeases, table) && (stream == "" || c.May(kinesis.ListShards, stream))
 }
 
-// revealTo adds the stored texts of a delivery's errors, if the caller may read the records that they can quote (I31).
+// revealTo returns n with the stored error messages of a delivery if the caller may read the stream's records, and otherwise n
+// unchanged. An error message can quote a record, so it needs the same permission (invariant I31).
 func revealTo(c *operation.Call, n *lag.Consumer) *lag.Consumer {
 	if !n.HasStoredErrors() {
 		return n

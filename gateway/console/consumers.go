@@ -147,7 +147,12 @@ func (in rewindRequest) target() (to values.StreamPosition, _ *kinesis.Error) {
 	return to, kinesis.InvalidArgument(`"to" must be "trim-horizon", "latest", "time" with "atMs", or "sequence" with "sequence".`)
 }
 
-// rewindConsumer moves the checkpoints of an application or a mapping. It plans the steps, and applies them unless it is a dry run.
+// rewindConsumer moves the checkpoints of an application or a mapping. It plans the steps, and applies them unless it is a dry
+// run.
+//
+// The name counts as that of an application's lease table, unless a mapping has it as its UUID. A rewind makes a mapping
+// deliver records again, so the caller must also be allowed to read them. The request need not name an application's stream, so
+// the permission for the streams is checked again on the planned steps.
 func (s *Console) rewindConsumer(c *operation.Call, r Request) (any, *kinesis.Error) {
 	var in rewindRequest
 	if failure := r.Decode(&in); failure != nil {

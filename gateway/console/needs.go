@@ -13,17 +13,19 @@ import (
 type need struct {
 	on      resource
 	actions []kinesis.Op
-	// permissionOnly leaves the further checks of DeleteStream to the handler, which knows whether the call destroys records.
+	// permissionOnly makes check use Call.RequirePermission instead of Call.Require. The handler must then apply the further
+	// checks of DeleteStream itself, if the call destroys records. See authorizeLimit.
 	permissionOnly bool
 }
 
+// resource says to what a route's actions apply.
 type resource int
 
 const (
 	theCaller  resource = iota + 1
-	theCluster          // only an unrestricted key has it
-	theStream           // that the path names
-	eachItem            // that the handler shows or changes; only the handler knows them, so it must ask
+	theCluster          // the whole cluster; only an unrestricted key has permission
+	theStream           // the stream that the path names
+	eachItem            // each item that the handler shows or changes; check accepts all callers, so the handler must authorize
 )
 
 func needs(on resource, actions ...kinesis.Op) need { return need{on: on, actions: actions} }

@@ -144,9 +144,10 @@ type protectionChange struct {
 	Protected *bool `json:"protected"`
 }
 
-// setProtection keeps two rules. No access key removes a protection, because the protection guards a
-// stream against the holders of keys. And if the brokers have certificates, only operators change it.
-// A broker does not enforce that for the gateway in its own process.
+// setProtection turns a stream's deletion protection on or off. It refuses two cases, which need an operator's command:
+//   - A removal while authentication is on, because the protection guards a stream against the holders of access keys.
+//   - Any change if the brokers may have TLS certificates, because only operators may then change a protection. A broker does
+//     not enforce that rule for the gateway in its own process, so the console must.
 func (s *Console) setProtection(c *operation.Call, name string, in protectionChange) (any, *kinesis.Error) {
 	if in.Protected == nil {
 		return nil, kinesis.InvalidArgument(`Pass "protected": true or false.`)

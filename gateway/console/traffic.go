@@ -89,7 +89,7 @@ func (s *Console) getStreamTraffic(c *operation.Call, r Request) (any, *kinesis.
 	return answer, nil
 }
 
-// measuredStream returns the request's stream.
+// measuredStream returns the stream that the path names. It treats a ledger, which is an internal stream, as missing.
 func measuredStream(c *operation.Call, r Request) (*metadata.Stream, *kinesis.Error) {
 	name := r.Path["stream"]
 	v := c.Metacache.Load().StreamByName(name)

@@ -53,7 +53,9 @@ func setMaxSize(c *operation.Call, r Request) (any, *kinesis.Error) {
 	})
 }
 
-// authorizeLimit applies all checks of DeleteStream, unless the new size limit keeps each record that the current one keeps.
+// authorizeLimit decides whether the caller may set a stream's size limit. A tighter limit deletes records, so it must pass all
+// checks of DeleteStream, and so must a request whose effect is unknown. A limit that keeps each record that the current one
+// keeps needs only the permission for DeleteStream.
 func authorizeLimit(c *operation.Call, name string, limit *int64) *kinesis.Error {
 	m, failure := c.Linearizable()
 	if failure != nil {
@@ -66,8 +68,8 @@ func authorizeLimit(c *operation.Call, name string, limit *int64) *kinesis.Error
 	return c.Authorize(kinesis.DeleteStream, permission.Stream(name), m)
 }
 
-// giveUpRecords proposes a command for a stream, which must have the id unless that is 0.
-// detail follows the stream's name in the audit log.
+// giveUpRecords commits a command that can delete records of the named stream. If id is not 0, the stream must have that id, so
+// that the command can't hit a new stream with the same name. detail follows the stream's name in the audit log.
 func giveUpRecords(c *operation.Call, name string, id uint64, detail string, command func(id uint64) *pb.Command) *kinesis.Error {
 	m, v, failure := c.Locate(&name, nil)
 	if failure != nil {

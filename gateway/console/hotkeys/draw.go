@@ -3,6 +3,9 @@
 // The shard leader lists runs of batches with their sizes. Runs whose records have a similar size form a stratum, so that
 // a few large records are found beside many small ones. Each stratum gets a part of the read budget, and its runs are drawn
 // evenly over time, in proportion to their bytes. The differences between the draws give the estimate's error.
+//
+// A run is a series of consecutive batches, and a draw is a run that is chosen and read. The load of some records is the share
+// of a shard's write limit that they use, by count or by bytes, whichever is more.
 package hotkeys
 
 import (
@@ -18,6 +21,7 @@ import (
 )
 
 const (
+	// maxDraws is the most draws that the strata divide among them by their loads.
 	maxDraws = 128
 	// A stratum needs leastDraws for an error estimate. Runs are read whole, so that may take the reads beyond their
 	// budget, but not beyond maxOverdraft times it.
@@ -88,7 +92,8 @@ func stratify(runs []*pb.BatchRun) []*stratum {
 	return slices.SortedFunc(maps.Values(byClass), func(a, b *stratum) int { return cmp.Compare(b.total.load(), a.total.load()) })
 }
 
-// plan sets the draws of all strata, for reads of about budget bytes.
+// plan sets the draws of all strata, for reads of about budget bytes. A stratum gets draws in proportion to its load, but at
+// least leastDraws. It loses draws again until they fit into what the busier strata have left of the overdraft.
 func plan(strata []*stratum, budget float64) {
 	allLoads := 0.0
 	for _, s := range strata {
@@ -110,7 +115,8 @@ func plan(strata []*stratum, budget float64) {
 	}
 }
 
-// meanDrawBytes returns the expected size of a draw.
+// meanDrawBytes returns the expected size of a draw. A run's chance is proportional to its size, so that is the sum of the
+// squared sizes divided by the sum of the sizes.
 func (s *stratum) meanDrawBytes() float64 {
 	squares := 0.0
 	for _, r := range s.runs {
@@ -119,7 +125,9 @@ func (s *stratum) meanDrawBytes() float64 {
 	return max(1, squares/max(1, s.total.Bytes))
 }
 
-// draw sets n draws, or takes all runs if there are no more.
+// draw chooses n draws, or takes all runs if there are at most n. It lays the runs' bytes end to end, cuts them into n equal
+// slices, and draws the run at one point in each slice. Each hit stands for 1/n of the stratum. A large run can be hit several
+// times, and is read once.
 func (s *stratum) draw(n int) {
 	s.draws = nil
 	if n >= len(s.runs) {
@@ -151,8 +159,9 @@ func (s *stratum) drawn() (sum Amount) {
 	return sum
 }
 
-// Estimate returns the keys of a period with a number of records, of which the runs are all or an evenly spread part. It
-// calls read for runs with about budget bytes in all.
+// Estimate returns the partition keys of a period in which the shard took the given number of records. runs are all runs of the
+// period, or an evenly spread part of them. It calls read for runs with about budget bytes in all, and scales each key's share
+// of a draw up to the part of the stratum that the draw stands for, and from there to the whole period.
 func Estimate(runs []*pb.BatchRun, records uint64, budget int, read func(*pb.BatchRun) (Counts, error)) (*Sample, error) {
 	strata := stratify(runs)
 	plan(strata, float64(budget))

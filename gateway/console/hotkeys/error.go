@@ -13,8 +13,12 @@ import (
 // maxError is the share of a shard's load by which a prediction may be wrong.
 const maxError = 0.1
 
-// errorOf returns the share of the load that the estimate may place on the wrong side of a split: two standard deviations
-// at the worst of the steps, and all the load of which the draws say too little.
+// errorOf returns the share of the load that the estimate may place on the wrong side of a split: two standard deviations at
+// the worst of the steps, plus the unread load of the strata with fewer than leastDraws hits. listed is the total of all
+// strata.
+//
+// This is the usual variance of a stratified sample. Each stratum adds its own variance, times its squared share of the load,
+// times the share of its records that was not read (the finite population correction).
 func errorOf(strata []*stratum, listed Amount, steps []Step) float64 {
 	variances, unknown := make([]float64, len(steps)), 0.0
 	for _, s := range strata {
@@ -35,7 +39,8 @@ func errorOf(strata []*stratum, listed Amount, steps []Step) float64 {
 	return 2*math.Sqrt(slices.Max(variances)) + unknown
 }
 
-// variances returns the variance of the stratum's estimated share up to each step.
+// variances returns, for each step, the variance of the stratum's estimated share of bytes up to the step's hash key. It takes
+// the larger of two estimates: the variance of the mean of the draws, and the binomial variance of the records read.
 func (s *stratum) variances(steps []Step, hits float64) []float64 {
 	sums, squares := make([]float64, len(steps)), make([]float64, len(steps))
 	for _, d := range s.draws {

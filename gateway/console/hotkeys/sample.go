@@ -104,8 +104,9 @@ func (c Counts) busiestFirst() []Key {
 	})
 }
 
-// thin returns at most about twice maxKeys keys with the same total. As in a sample of maxKeys records, a rare key stands
-// for others.
+// thin shortens counts to at most about twice maxKeys keys with the same total. A key is rare if it has less than 1/maxKeys of
+// both the records and the bytes. Rare keys are merged into groups until a group is not rare, and each group is listed under
+// its busiest key.
 func thin(counts Counts) Counts {
 	if len(counts) <= maxKeys {
 		return counts
@@ -129,6 +130,8 @@ func thin(counts Counts) Counts {
 
 func round(x float64) int { return int(math.Round(x)) }
 
+// predictSplit walks through the keys in the order of their hashes. It adds a step whenever the cumulative share has grown by
+// stepShare, and finds the gap between two keys at which a split leaves the busier child the least load.
 func predictSplit(counts Counts) *Split {
 	keys := slices.SortedFunc(maps.Keys(counts), func(a, b Key) int { return a.Hash.Compare(b.Hash) })
 	split, total := new(Split), counts.total()

@@ -33,7 +33,11 @@ func (s *Survey) Consumers(ctx context.Context) (*Consumers, error) {
 	return s.consumers.Get(ctx, struct{}{}, s.refreshConsumers)
 }
 
-// refreshConsumers measures again, unless that would cost too much. It then returns the raft leader's totals, or the last result.
+// refreshConsumers returns the consumers' lag from the cheapest source that is good enough:
+//   - the totals that the raft leader has measured, if they have more than maxLiveRows rows. It skips this question if a
+//     recent, complete result has shown that the cluster is smaller;
+//   - otherwise the last result, while it is younger than pausePerRow for each of its rows;
+//   - otherwise a new measurement.
 func (s *Survey) refreshConsumers(ctx context.Context, last *Consumers) (_ *Consumers, pause time.Duration) {
 	m := s.cfg.Meta()
 	costUnknown := last == nil || time.Since(last.At) > maxPause || last.Problem != ""
@@ -81,7 +85,8 @@ type selection struct {
 
 // Details returns a measurement that includes a consumer's shards. It fails only if ctx ends.
 func (s *Survey) Details(ctx context.Context, name, stream string, kind lag.Kind) (*Consumers, error) {
-	// The caller may have no permission for a table with the name of its other consumer.
+	// The selection includes the kind, because consumers of two kinds can share a name. A caller who may see one of them need
+	// not have permission for the lease table with that name.
 	f := selection{lag.Filter{Name: name, Stream: stream}, kind}
 	return s.details.Get(ctx, f, func(ctx context.Context, _ *Consumers) (*Consumers, time.Duration) {
 		if delivery, _ := metadata.KindOf(string(kind)); kind.IsApplication() || delivery.Assigned { // it reads the lease store

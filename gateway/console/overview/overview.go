@@ -3,6 +3,8 @@
 //
 // The pause after a survey of the whole cluster grows with the cluster's size. It does not grow with
 // the survey's duration, because a paused broker makes a survey slow just when viewers need news.
+//
+// Here, a pause is the time for which a cached result is reused before the next caller causes a new measurement.
 package overview
 
 import (
@@ -51,7 +53,8 @@ type Survey struct {
 
 func New(cfg Config) *Survey { return &Survey{cfg: cfg, scans: make(chan struct{}, scansAtOnce)} }
 
-// pauseAfter returns a pause that keeps a measurement below 1 % of the time, as far as the bounds allow.
+// pauseAfter returns 150 times the duration of a measurement that began at began, within the bounds least and most. Measuring
+// then takes less than 1 % of the time.
 func pauseAfter(began time.Time, least, most time.Duration) time.Duration {
 	return min(max(150*time.Since(began), least), most)
 }

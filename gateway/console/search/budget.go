@@ -25,7 +25,8 @@ type Budget struct {
 	// turns has an element for each worker that reads or examines batches now. Its capacity is half of
 	// the processors.
 	turns chan struct{}
-	// rests is set if there is only one processor. Each turn then ends with a pause of the same length.
+	// rests is set if there is only one CPU. A worker then sleeps at the end of each turn for as long as it has worked, up to
+	// slowRead, so that searches leave about half of the CPU to other requests.
 	rests bool
 
 	searchers searchers
@@ -84,6 +85,7 @@ func (t *turn) take(cancel <-chan struct{}) bool {
 	return t.held
 }
 
+// pass gives up the turn, if the worker holds it.
 func (t *turn) pass() {
 	if !t.held {
 		return
@@ -104,7 +106,8 @@ func (t *turn) spend(bytes int) {
 	}
 }
 
-// during calls read, and passes the turn on if read is slow.
+// during calls read, and gives up the turn if read takes longer than slowRead. The caller must hold the turn before, and must
+// call take afterwards. If the timer has fired, it has released the turn, and Stop returns false.
 func (t *turn) during(read func()) {
 	timer := time.AfterFunc(slowRead, func() { <-t.budget.turns })
 	defer func() { t.held = timer.Stop() }()

@@ -18,6 +18,10 @@ import (
 // A cursor is a digest, followed by varints: the totals, the format's version, and then the positions of the
 // unfinished shards. The digest binds the varints to the stream and the query. It needs no secret, because each
 // step checks the caller's rights to the whole stream.
+//
+// The totals are Scanned, ScannedBytes, Total, Shards and Undecoded. Each shard has five fields: its number (padded with its
+// era, see tail.Field), its stage, its next offset, the number of offsets that remain, and progress.part. A shard that has yet
+// to begin at its oldest record (progress.atOldest) is stored with the next offset 0.
 const (
 	digestSize  = 12
 	totalFields = 6 // including the version
@@ -98,8 +102,9 @@ func (s *step) resume(name string) *kinesis.Error {
 	return s.resumeOrder()
 }
 
-// order returns a varint for each shard of the cursor: its time as a difference from the previous shard's, and whether
-// it is late. The cursor itself has no room for them, because gateways of different releases share it.
+// order returns Response.Order, which has a varint for each shard of the cursor. The lowest bit is shard.late, and the other
+// bits are the shard's time minus the previous shard's. These values can't be part of the cursor, because gateways of different
+// releases must be able to parse its fixed layout.
 func (s *step) order() (b []byte) {
 	var previousMs int64
 	for _, sh := range s.shards {

@@ -24,7 +24,8 @@ func (s *step) newDecoder() payload.Decoder {
 	return d
 }
 
-// partOf and indexOf convert between an index and progress.part.
+// partOf and indexOf convert between an index and progress.part, which has the index of the JSON value in its upper 32 bits,
+// and the index within the aggregate in its lower 32 bits.
 func partOf(i payload.Index) uint64 { return uint64(i.Value)<<32 | uint64(i.Part) }
 
 func indexOf(part uint64) payload.Index {
@@ -70,7 +71,11 @@ func (w *scanner) examineParts(ctx context.Context, origin stream.Origin, r stre
 	return true, nil
 }
 
-// examine adds a user record to the shard's matches if it matches. done is false if a later step must examine it again.
+// examine counts a user record, or adds it to the shard's matches, if it matches. hasKey says whether its partition key passes
+// the key filter. done is false if a later step must examine the record again.
+//
+// A record matches if it passes the filter, or with Invert if it fails the filter. An inverted search omits a record whose
+// failure proves nothing, because its data is still encoded or the filter can't judge it. It reports that record as undecoded.
 func (w *scanner) examine(ctx context.Context, origin stream.Origin, u *payload.UserRecord, hasKey bool) (done bool, err error) {
 	passes, invert := false, w.request.Invert
 	if hasKey {
@@ -123,7 +128,7 @@ func (w *scanner) count(data []byte) bool {
 	return n <= limit
 }
 
-// newRecord copies the data, because the batches are on loan.
+// newRecord returns the match for a user record. It copies the data, because the read buffer is released after each read.
 func (w *scanner) newRecord(ctx context.Context, origin stream.Origin, u *payload.UserRecord) *Record {
 	data, size := u.Data, len(u.Data)
 	var match *recordfilter.Excerpt

@@ -136,7 +136,8 @@ func (src *source) goesBefore(other *source) bool {
 	return src.reached.compare(other.reached) < 0
 }
 
-// next returns the shard to read next, or nil. Late shards come last, so that an unresponsive leader can't occupy all workers.
+// next returns the shard to read next, or nil. A shard with held matches waits until they are released. Late shards come last,
+// so that an unresponsive leader can't occupy all workers.
 func (m *merge) next() (best *source) {
 	for _, src := range m.sources {
 		if !src.isActive() || src.running || len(src.held) > 0 {
@@ -149,7 +150,9 @@ func (m *merge) next() (best *source) {
 	return best
 }
 
-// newScanner gives a shard a part of its share of the response. The step discards about one scan of each shard at its end.
+// newScanner returns the worker for one scan of a shard. If several shards are merged, the end of the step discards about one
+// scan of each, so a scan gets only a fraction of the shard's share of the response. The read is as small as that share if the
+// last read had matches (dense), or if the shard's time is still unknown.
 func (m *merge) newScanner(sh *shard, dense bool) *scanner {
 	active := 0
 	for _, src := range m.sources {

@@ -168,7 +168,8 @@ func (s *step) firstRecordFrom(sh *shard, n stream.ParsedSequence, offset stream
 			return 0, s.call.Fail(err, operation.SubjectOf(s.target(sh.Shard)))
 		}
 	}
-	// The start of a shard and the place between two records lead to the next record that exists.
+	// A number with Counter 0 names the start of a shard, and one with Behind names the place after a record. Both lead to the
+	// next record that exists. Any other number names one record, which has expired if it precedes the shard's start.
 	first := max(uint64(offset), start)
 	if first > uint64(offset) && n.Counter != 0 && !n.Behind {
 		return 0, s.expiredSequence()

@@ -142,8 +142,8 @@ func (w *scanner) read(ctx context.Context) (reader.Page, error) {
 	return page, err
 }
 
-// confirmLeader fails if the shard has a newer leader than the step knows. A deposed leader answers until its read
-// lease ends, and lacks records that exist.
+// confirmLeader fails if the shard has a newer leader than the step knows. read calls it before it gives up the rest of a range
+// as lost, because a deposed leader responds until its read lease ends, and lacks records that exist.
 func (w *scanner) confirmLeader(ctx context.Context) error {
 	m, err := w.call.Metacache.Linearizable(ctx)
 	if err != nil {

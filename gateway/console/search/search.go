@@ -3,6 +3,11 @@
 // A search is a series of short steps. The caller passes a cursor from step to step, so gateways keep
 // no state except the Budget. The reads do not count against the shards' limits or in the stream's
 // read metrics.
+//
+// A step is one request. It first places each shard, which means that it asks the shard leader for the offsets of the search's
+// range (plan.go). Workers then scan the shards (scan.go, examine.go), each only while it holds a turn of the Budget, and a
+// merge puts their matches in order (merge.go). A user record is one record as the application sees it: a stored record can
+// hold several, as a KPL aggregate does.
 package search
 
 import (
@@ -152,7 +157,8 @@ func Step(c *operation.Call, budget *Budget, name string, r Request) (*Response,
 	return &s.answer, nil
 }
 
-// open checks the rights and the request, and sets the shards.
+// open checks the permissions and the request, and sets the shards. It tries a cursor against the cached metadata first, and
+// fetches the newest metadata only if that fails, or for a new search.
 func (s *step) open(name string) (failure *kinesis.Error) {
 	c, r := s.call, s.request
 	if failure := cmp.Or(tail.Authorize(c, name), c.Payer().ChargeRead(0)); failure != nil {
@@ -198,7 +204,7 @@ func (s *step) findStream(name string) *kinesis.Error {
 	return nil
 }
 
-// finish completes the answer.
+// finish adds the shards' counts to the response, and encodes the cursor for the next step.
 func (s *step) finish() {
 	a := &s.answer
 	a.Inverted = s.request.Invert
@@ -221,7 +227,8 @@ func (s *step) finish() {
 			readParents = append(readParents, sh) // they tell resume that their children's deleted records are a gap
 		}
 	}
-	// A later step counts what this step has rolled back, and an aggregate of which it has returned only some parts.
+	// Count only the records that the cursor has passed. A later step counts the records that this step has rolled back, and an
+	// aggregate of which this step has returned only some parts.
 	s.call.Reader(s.stream.Name).Count(int(a.ScannedBytes - earlierBytes))
 	if len(failed) > 0 && !s.stopped.Load() { // nothing else can be read
 		a.PauseMs = pauseMs

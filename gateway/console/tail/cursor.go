@@ -10,8 +10,12 @@ import (
 	"shardstream/metadata"
 )
 
-// A cursor is a tail's position in all shards. It needs no seal, because each poll checks the caller's
-// rights to the whole stream. Its encoding is a mode byte, followed by the other fields as varints.
+// A cursor is a tail's position in all shards. It needs no signature, because each poll checks the caller's permissions for the
+// whole stream. Its encoding is a mode byte, followed by varints:
+//   - stream, fromMs and turn;
+//   - the time at which the cursor was issued, shifted left by paceBits, plus pace;
+//   - two for each shard, in ascending order. The first is the age of the position, shifted left by gapBits, plus the gap,
+//     which is the count of shard numbers skipped since the previous shard. The second is position.Field.
 type cursor struct {
 	replay    bool
 	stream    uint64
@@ -31,19 +35,20 @@ type position struct {
 const (
 	modeLive   = 'L'
 	modeReplay = 'R'
-	// withGaps is a bit of the mode. It says that each position follows the count of the shard numbers that were skipped
-	// before it. Only gateways of 2.0.0 omit it.
+	// withGaps is a bit of the mode byte. Without it, a shard has only its second varint, and the shards count from 0. Only
+	// gateways of 2.0.0 omit it.
 	withGaps = 0x20
 
-	// The times of a cursor are in bits that gateways of 2.0.0 ignore and drop. The cursor's own time is above the pace. The age
-	// of a position at that time is above its gap, and is 0 unless the shard's leader has failed to respond.
+	// The times share their varints with the pace and the gaps, in upper bits that gateways of 2.0.0 ignore and drop. The age
+	// of a position is the cursor's time minus position.validMs. It is 0 unless the shard leader has failed to respond.
 	paceBits, gapBits = 10, 32
 
 	// spareCursorBytes leaves room for shards that this gateway does not know yet.
 	spareCursorBytes = 64 << 10
 )
 
-// parseCursor gives the time nowMs to a cursor that has none.
+// parseCursor decodes b, which must not be empty. shards is the count of shard numbers that the stream has used, and bounds the
+// cursor's size. A cursor without a time counts as issued at nowMs.
 func parseCursor(b []byte, shards int, nowMs int64) (c cursor, ok bool) {
 	if len(b) > 2*shards*binary.MaxVarintLen64+spareCursorBytes {
 		return c, false

@@ -7,7 +7,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// Era is 1 + a shard's metadata.Era when a cursor was made. It is 0 if the cursor does not say.
+// Era is 1 + a shard's metadata.Era when a cursor was made. It is 0 if the cursor does not say. A recovery can give used
+// offsets to new records, so an offset is unambiguous only together with its era.
 type Era uint32
 
 // Follow returns where an offset of era e continues, and advances e to the shard's era.
@@ -20,7 +21,9 @@ func (e *Era) Follow(sh *pb.Shard, offset uint64) uint64 {
 	return position.Resume(sh).Offset
 }
 
-// Field is a number in the cursor of a tail or a search. It is a varint with Era bytes of padding.
+// Field is a number in the cursor of a tail or a search. Its encoding is a varint that is Era bytes longer than necessary. For
+// example, the value 5 is 0x05 with era 0, and 0x85 0x80 0x00 with era 2. The padding does not change the value, so a parser
+// that knows no eras still reads the field.
 type Field struct {
 	Value uint64
 	Era   Era

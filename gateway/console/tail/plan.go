@@ -97,7 +97,10 @@ func (p *poll) startAtLatest() {
 	}
 }
 
-// plan returns the shards to read, in the order of their turns, and sets their shares.
+// plan returns the shards to read, and sets their shares. The order is round-robin, starting at the shard cursor.turn.
+//
+// The pace is the number of records that one poll can return. If a live tail's backlog exceeds maxPollsBehind times the pace,
+// each shard skips ahead to the last records of its share. A shard whose ancestor is unreadable always waits.
 func (p *poll) plan() []*shard {
 	blocked := stream.Waiting(p.shards, func(s *shard) bool { return s.problem != "" && !s.isFinished() })
 	isReady := func(s *shard) bool { return s.backlog() > 0 && !blocked[s.Number] }

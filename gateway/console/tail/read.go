@@ -25,7 +25,8 @@ const (
 	readWidth = 4
 )
 
-// askLeaders makes one Progress call per leader. A problem can name nodes, so the caller must not show it.
+// askLeaders makes one Progress call per leader. complete fills in the query for each shard. The Problem of a response can name
+// nodes, so it must not be shown to the user.
 func (p *poll) askLeaders(shards []*shard, complete func(*shard, *pb.ProgressQuery)) map[*pb.Shard]*pb.ShardProgress {
 	ctx, cancel := context.WithTimeout(p.call.Context(), leaderWait)
 	defer cancel()
@@ -82,6 +83,7 @@ func (p *poll) readAll(shards []*shard) error {
 	for _, s := range shards {
 		got += len(s.records)
 	}
+	// The poll got fewer records than planned although it read many bytes, so their size was the limit.
 	if got < total && cost.Load() >= answerBytes/2 {
 		p.cursor.pace = uint64(max(got, minPace))
 	}

@@ -48,10 +48,12 @@ type Record struct {
 	explicitHash bool
 }
 
-// room is what a record may still add to an answer, and how many bytes may still be decoded for it.
+// room has the bytes that remain for one stored record: data for Payload.Data, plain for Payload.Plain, and decoded for
+// decompression. The parts of an aggregate share them.
 type room struct{ data, plain, decoded int }
 
-// take copies the data, so that an answer does not keep whole batches in memory.
+// take returns the payload of a user record, truncated to the room, which it reduces. It copies the data, so that a response
+// does not keep whole batches in memory.
 func (r *room) take(part payload.UserRecord) Payload {
 	p := Payload{Key: string(part.Key), Data: bytes.Clone(part.Data[:min(len(part.Data), r.data)]), Size: len(part.Data)}
 	r.data -= len(p.Data)

@@ -39,6 +39,8 @@ func (p *poll) rewindLost(shards []*shard, responses map[*pb.Shard]*pb.ShardProg
 	}
 }
 
+// findLost returns the shards whose position refers to records that a disk rollback has lost. A suspicion from the leader's
+// response counts only once records.ConfirmLost has confirmed it.
 func (p *poll) findLost(shards []*shard, responses map[*pb.Shard]*pb.ShardProgress) (lost []*shard) {
 	ctx, cancel := context.WithTimeout(p.call.Context(), leaderWait)
 	defer cancel()

@@ -3,6 +3,9 @@
 // The caller polls with a cursor, so gateways keep no state except the rate caps. A poll asks each
 // leader once for the ends of its shards, and reads only shards that have new records. These reads do
 // not count against the shards' limits or in the stream's read metrics.
+//
+// A live tail starts at the latest records, and skips records if it falls behind. A replay starts at a time, and skips none. A
+// poll's cost is counted in bytes, and charged to the rate caps (Caps).
 package tail
 
 import (
@@ -47,7 +50,7 @@ type poll struct {
 	view   *metadata.View
 	stream *metadata.Stream
 	cursor cursor
-	shards []*shard // indexed by number, so parents precede their children
+	shards []*shard // in the order of their numbers, so parents precede their children
 	answer Response
 	cost   int // bytes to charge to the rate caps
 }

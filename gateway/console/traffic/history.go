@@ -37,6 +37,7 @@ type history struct {
 	rank   float32 // the highest demand, fading with each sample
 }
 
+// add appends a point. A full history first shrinks by at least an eighth, so that it need not coarsen for each point.
 func (h *history) add(p point, limit int) {
 	if len(h.points) == limit {
 		h.coarsen(limit * 7 / 8)
@@ -46,7 +47,8 @@ func (h *history) add(p point, limit int) {
 	h.points = append(h.points, p)
 }
 
-// coarsen merges neighbours until at most n points remain. A point's length is proportional to its age.
+// coarsen merges neighbours until at most n points remain. Two points merge if their joint length is at most lengthPerAge times
+// their age, so recent traffic keeps its detail. Each pass raises that ratio, until enough points have merged.
 func (h *history) coarsen(n int) {
 	nowMs := h.points[len(h.points)-1].toMs
 	for lengthPerAge := 2 / float64(n); len(h.points) > n; lengthPerAge *= 1.3 {
@@ -80,8 +82,8 @@ type histories[K comparable] struct {
 	byKey         map[K]*history
 }
 
-// admit starts histories for active keys. If there is no room, the busiest key without a history
-// replaces a much calmer key.
+// admit starts histories for active keys. If there is no room, the busiest key without a history replaces a history with less
+// than half its demand. The margin keeps keys with similar loads from evicting each other's histories.
 func (t *histories[K]) admit(active map[K]*rates) {
 	var busiest K
 	var demand float32

@@ -8,7 +8,7 @@ import (
 	"shardstream/stream"
 )
 
-// The gateway's own counters follow those of the leaders.
+// These are the indexes of the gateway's own counters in rates. They follow the stream.Counters counters of the shard leaders.
 const (
 	puts = stream.Counters + iota
 	putMillis

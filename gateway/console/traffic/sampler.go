@@ -1,5 +1,9 @@
 // Package traffic turns the counters of the shards' leaders and of this gateway into rates, and keeps
 // their history in bounded memory. Its callers never wait for a broker.
+//
+// A reading has all counters at one time, and a sample has the rates between two readings. A load is the mean of the samples of
+// the last LoadWindow. A history is a list of points, each with the mean rates of one interval. A step is pausesPerStep pauses
+// between readings, and adds one point to the history of each stream and shard.
 package traffic
 
 import (

@@ -42,7 +42,8 @@ func mean(samples []*Sample) *Sample {
 	return m
 }
 
-// streamMsIn returns how much of one of its parts counts for a stream's mean.
+// streamMsIn returns how many milliseconds of part, one of the samples that s averages, count for a stream's mean. A part that
+// lacks some of the stream's shards would lower the mean, so it counts only if s is marked as partial too.
 func (s *Sample) streamMsIn(part *Sample, id stream.StreamID) int64 {
 	v := part.view.Stream(uint64(id))
 	hadGap := part.partial[id] && !s.partial[id]

@@ -1,5 +1,8 @@
 // Package channels implements the five operations of channels. A channel delivers a stream's records to an S3 bucket or an
 // Iceberg table, and its freshness is the longest time for which it buffers them. Package rounds does the delivery.
+//
+// A dead letter is a stored note about a record that the destination has rejected. A standby is a channel of a mirror, which
+// delivers nothing until the mirror is promoted. Comments that begin with "Behaviour:" specify an operation.
 package channels
 
 import (

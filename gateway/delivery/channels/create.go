@@ -70,7 +70,7 @@ func createChannel(c *operation.Call, set *deliveryroles.Set, in *kinesis.Create
 			return metadata.ChannelByID(source(m, ch), made.Id).GetStatus() != pb.ChannelStatus_CHANNEL_STATUS_CREATING
 		})
 	}
-	// A broker in this process may have kept the command's messages.
+	// Describe a new message, because a broker in this process may have made the command's message part of its metadata.
 	ch.Channel = &pb.Channel{Id: made.Id, Name: made.Name, Status: pb.ChannelStatus_CHANNEL_STATUS_CREATING, CreatedMs: createdMs, Settings: made.Settings}
 	out := &kinesis.CreateChannelOutput{ChannelDescription: describe(c, ch)}
 	return operation.WithStandbyField(c, out, "ShardstreamStandby", true), nil
@@ -198,8 +198,9 @@ func checkSource(c *operation.Call, ch operation.Channel) *kinesis.Error {
 	return operation.MustBeActive(v, account)
 }
 
-// chooseRole checks the caller's right to the role that the channel will use. Tools give a role the partition
-// of their region. So the role of the partition aws takes its place, unless the operator has named it as it is.
+// chooseRole sets the role that the channel will use, and checks that the caller may pass it. Tools write a role's ARN with the
+// partition of their region, such as aws-cn. If the roles file lacks that exact ARN, the same ARN in the partition aws replaces
+// it, provided that the file lists that ARN, or that the caller may not pass the original.
 func chooseRole(c *operation.Call, set *deliveryroles.Set, s *pb.ChannelSettings, account string) *kinesis.Error {
 	plain := stream.PlainARN(s.RoleArn)
 	if !set.Lists(s.RoleArn) && (set.Lists(plain) || c.PassRole(s.RoleArn, account) != nil) {
@@ -256,8 +257,9 @@ func startOf(tags map[string]string, standby bool) (kind string, _ kinesis.Times
 
 // locateCursors returns the channel's first offset in each shard where that offset is above 0.
 //
-// The shards and their recoveries are older than the offsets. So the children of a concurrent reshard
-// start at 0, and metadata.ChannelStart notices a concurrent recovery.
+// The metadata in ch was read before the offsets, which makes concurrent changes safe. The children of a concurrent reshard get
+// no cursor, and so start at 0. A cursor has the older count of recoveries, so metadata.ChannelStart notices a concurrent
+// recovery.
 func locateCursors(
 	c *operation.Call, ch operation.Channel, kind string, at kinesis.Timestamp,
 ) (map[uint32]*pb.ChannelCursor, *kinesis.Error) {

@@ -14,8 +14,11 @@ import (
 
 // This file decides what takes effect when the file of delivery roles changes while the gateway runs.
 
-// follow compares s with the set that it replaces. A file with missing values can only remove roles, buckets, catalogs,
-// sources and functions: a stray dash moves an entry's limits into a new entry, and leaves a valid entry without them.
+// follow compares s with the set that it replaces, and sets s.Gains. If the file has missing values, follow instead reduces s
+// to what both sets allow, so such a file can only remove roles, buckets, catalogs, sources and functions.
+//
+// The reason is that a typing mistake can widen a role. A stray dash in the YAML moves an entry's last fields, such as its
+// limits, into a new, incomplete entry, and leaves the first entry valid without those limits.
 func (s *Set) follow(old *Set) {
 	gains := s.gainsOver(old)
 	if len(s.Missing) == 0 {

@@ -70,7 +70,8 @@ type catalogEntry struct {
 	SigV4Region      string    `yaml:"sigv4-region"`
 }
 
-// missingValue is a mistake that an operator can make by removing something from a valid file.
+// missingValue is a mistake that an operator can make by removing something from a valid file. Set.Next omits only the affected
+// role or function, and accepts the rest of the file, so that a removal always takes effect.
 type missingValue string
 
 func (g missingValue) Error() string { return string(g) }

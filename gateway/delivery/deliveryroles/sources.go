@@ -82,7 +82,7 @@ func (e entry) addSources(ctx context.Context, r *Role) error {
 		text, err := os.ReadFile(k.CAFile)
 		c.Authorities = x509.NewCertPool()
 		if err != nil || !c.Authorities.AppendCertsFromPEM(values.TextOf(text)) {
-			// Any other kind of error would keep a running gateway from losing rights.
+			// Any other kind of error would make a running gateway refuse the whole file (see Set.Next).
 			return missingValue(fmt.Sprintf("kinesis: ca-file: %v", cmp.Or(err, fmt.Errorf("%s has no certificate in PEM", k.CAFile))))
 		}
 	}

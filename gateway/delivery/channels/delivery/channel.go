@@ -1,5 +1,10 @@
 // Package delivery defines how a stream's records reach a bucket or a table: in rounds, which a
 // gateway plans in the metadata and then gives to a sink.
+//
+// A round is a numbered, fixed set of offset ranges, at most one for each shard. An attempt is one gateway's try to deliver a
+// round, and several attempts can overlap. A dead letter is a stored note that names a record that the sink has rejected. A
+// redelivery is a series of rounds that try the records of dead letters again. A cluster has forked if a copy of its disks runs
+// under the same cluster id, and so plans the same round numbers for other records.
 package delivery
 
 import (

@@ -33,6 +33,16 @@ func (r Round) PlanID() uint64 { return cmp.Or(r.Plan.GetId(), HashRanges(r.Plan
 // Inspect compares the markers of a destination with the channel's last one, and returns the marker for
 // this round (D11). It warns of other writers. It returns an error if the destination is an older copy.
 // place names the destination, and removal tells an operator how to remove its markers.
+//
+// It distinguishes four cases, and reports only the first that applies:
+//   - All markers are older than the channel's last one. The destination is a stale copy, and the round fails, so that a
+//     gateway that reaches the current copy can take over.
+//   - There is no marker, although the channel has written one.
+//   - A marker has this cluster's id, but is of a round that the metadata does not know: the cluster has forked.
+//   - Another cluster has written a marker since this cluster's last one.
+//
+// The last three only warn, because a channel that stopped would let its records expire. If an earlier attempt at this round
+// has written its marker, Inspect returns that marker.
 func (r Round) Inspect(ctx context.Context, found []*pb.ChannelMark, place, removal string) (own *pb.ChannelMark, err error) {
 	last := r.LastMarker
 	next := &pb.ChannelMark{Sequence: last.GetSequence() + 1, Cluster: r.Cluster, Round: r.Number, Plan: r.PlanID()}

@@ -13,6 +13,16 @@ import (
 )
 
 // Dead letters name parts by their numbers, so the rules in this file must never change for an existing keys.Version.
+//
+// The plan of a round selects a version of the rules. In every version, a record that the sink accepts is delivered whole. For
+// a record that the sink rejects:
+//   - Version 1 makes one dead letter of the whole record.
+//   - Version 2 (keys.SplittingVersion) splits a KPL aggregate into its user records and, in the format JSON, a user record
+//     into its JSON values. It offers each of these parts to the sink. It does not recognize gzip data.
+//   - Version 3 (keys.Version) also decompresses gzip data. It omits an aggregate that the KPL has sent again to another shard
+//     (payload.Content.IsResent), because the other copy is delivered.
+//
+// A redelivery of version 3 can read dead letters that version 2 has written, so both must number the parts alike.
 
 // Part names a part of a record. The zero value names the whole record.
 type Part struct {
@@ -33,6 +43,7 @@ var badGzip = &Problem{
 	Message: fmt.Sprintf("The record's gzip data is corrupt, or decompresses to more than %d MiB.", payload.MaxDelivered>>20),
 }
 
+// decodes reports whether the round's rules are at least those of version 3.
 func (s *Scanner) decodes() bool { return s.Round.Plan.GetKeyVersion() >= keys.Version }
 
 func (s *Scanner) expectsJSON() bool { return s.Format == "JSON" }
@@ -90,7 +101,14 @@ func (s *Scanner) addValues(ctx context.Context, record *Record, user payload.Us
 	return count, nil
 }
 
-// addGzip is addValues for gzip data.
+// addGzip is like addValues for gzip data, whose content it decompresses. Each value in the content is the part {first, n}.
+//
+// The data takes as many numbers as version 2 gives it, so that the parts after it keep their numbers. That is usually one. But
+// gzip can store text uncompressed, and version 2 then splits the raw bytes into lines, and may deliver some of them. If a
+// redelivery has set record.Parts, the dead letters for these numbers decide what happens:
+//   - If all have one, nothing was delivered, so the whole content is added.
+//   - If only some have one, the other lines were delivered. Only the failed lines are added, without decompression.
+//   - If none has one, only those values of the content are added that have their own dead letters.
 func (s *Scanner) addGzip(ctx context.Context, record *Record, user payload.UserRecord, first uint32) (count uint32, _ error) {
 	count = 1
 	if lines := s.valuesOf(user.Data); lines != nil { // gzip stores some text uncompressed, and version 2 splits that
@@ -151,6 +169,7 @@ func (s *Scanner) addPart(ctx context.Context, record *Record, part Part, data [
 	return err
 }
 
+// hasFailed reports whether a part has a dead letter. It is false outside a redelivery.
 func (r *Record) hasFailed(part Part) bool {
 	_, found := slices.BinarySearchFunc(r.Parts, part, Part.Compare)
 	return found

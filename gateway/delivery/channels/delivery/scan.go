@@ -54,6 +54,8 @@ func (s *Scanner) Scan(ctx context.Context, r *pb.ChannelRange) error {
 	return s.flush(ctx)
 }
 
+// addRecord offers a record to the sink as a whole, and then in parts if the sink rejects it. If a redelivery has dead letters
+// for only some parts, it offers just those, because the others were delivered.
 func (s *Scanner) addRecord(ctx context.Context, record *Record) error {
 	if record.Parts != nil {
 		return s.addParts(ctx, *record)

@@ -36,7 +36,10 @@ type marker struct {
 	totals   *pb.ChannelTotals
 }
 
-// Older releases read and write only the first values of markerFormat: shortMarker, or planMarker.
+// markerFormat has these values: round, snapshot id, hash of the ranges, the totals Records, BytesIn, BytesOut, DeadLetters and
+// Expired, the marker's sequence, plan id, and the totals UnknownFields and Retried. Older releases read and write only the
+// first shortMarker or planMarker values, so new values must go to the end. A short marker has no plan id, and matches any plan
+// with the same round and ranges.
 const (
 	markerFormat = "%d/%d/%x/%d/%d/%d/%d/%d/%d/%x/%d/%d"
 	shortMarker  = 8
@@ -99,7 +102,11 @@ type try struct {
 	expired  []catalog.Snapshot
 }
 
-// commit adds the uploaded files to the table, unless another attempt has committed the round.
+// commit adds the uploaded files to the table, unless another attempt has committed the round. It returns the round's marker.
+//
+// A request that has failed may still have taken effect, or may do so later. So after each failure, commit reloads the table
+// and looks for the marker before it tries again. It deletes unused files only if the marker shows which snapshot has won, or
+// if the catalog has certainly refused each request. Otherwise the files stay, because the table may come to need them.
 func (a *attempt) commit(ctx context.Context) (done *marker, err error) {
 	var tries []*try
 	uncertain := false // whether a try may be in the table, now or later
@@ -136,7 +143,8 @@ func (a *attempt) commit(ctx context.Context) (done *marker, err error) {
 		if err := a.load(ctx); err != nil {
 			return nil, err
 		}
-		// A refusal alone proves nothing: a proxy may have repeated a request that succeeded.
+		// A refusal alone proves nothing, because a proxy may have repeated a request that succeeded. The try has certainly
+		// failed only if the table has no new snapshot.
 		if refused && a.table.LastSequence == sequence {
 			uncertain = before
 		}
@@ -147,7 +155,8 @@ func (a *attempt) marker(t *try) *marker {
 	return &marker{a.next, t.snapshot.ID, delivery.HashRanges(a.round.Plan), a.totals}
 }
 
-// prepare uploads the manifests and the manifest list of a snapshot that follows the table's head.
+// prepare uploads the manifests and the manifest list of a snapshot that follows the table's head. If maintain is set, the
+// snapshot also merges small manifests, and the try expires old snapshots.
 func (a *attempt) prepare(ctx context.Context, t *try, maintain bool) error {
 	layout, err := a.layout()
 	if err != nil {

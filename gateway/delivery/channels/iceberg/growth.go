@@ -17,11 +17,11 @@ import (
 // small manifests, expires old snapshots, and finds the files that only those have used.
 
 const (
-	// A manifest with fewer files is small. One merge takes about twice as many at most.
+	// A manifest with fewer than fullManifest files is small. A merge stops once it has twice that many entries.
 	fullManifest = 5000
 
-	// The table's standard properties say which snapshots stay. The numbers are their first values.
-	// A compaction can commit only while the snapshot at which it began exists, so that must last for hours.
+	// These standard table properties say which snapshots stay, and the numbers are their values in a new table. Another
+	// engine's compaction can commit only while the snapshot at which it began exists, so snapshots must last for hours.
 	keepCountProperty, keepCount = "history.expire.min-snapshots-to-keep", 100
 	keepMsProperty, keepMs       = "history.expire.max-snapshot-age-ms", 6 * 3600_000
 	// Snapshots expire in batches, so that few commits have to look for unused files.
@@ -85,6 +85,10 @@ func history(snapshots map[int64]*catalog.Snapshot, id int64) (line []*catalog.S
 //
 // It includes other engines' snapshots in the history of the main branch. If they stayed, they would
 // look as if they had been rolled back, and Iceberg's Java library may delete the data files of such snapshots.
+//
+// The loops decide in this order, and a later one overrides an earlier one. The channel's own old snapshots expire. On the main
+// branch, a snapshot expires only if it is old, is not among the newest count, and all its ancestors expire. The target of any
+// ref stays, and so does the whole history of each other branch.
 func (a *attempt) expirable(t *catalog.Table, nowMs int64) (expired []catalog.Snapshot) {
 	main := t.Refs[catalog.Main]
 	count, countErr := strconv.ParseInt(t.Properties[keepCountProperty], 10, 64)

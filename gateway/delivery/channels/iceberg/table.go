@@ -56,8 +56,12 @@ func (a *attempt) create(ctx context.Context) (err error) {
 	return err
 }
 
-// numberOriginal returns the fields that the channel has had since its creation, with the table's column ids. Names
-// identify their columns only until the first commit: other engines may rename columns, and remove the table's first schema.
+// numberOriginal returns the fields that the channel has had since its creation, with the table's column ids.
+//
+// A catalog assigns its own ids when it creates the table. Names identify the columns only until the first commit, because
+// other engines may rename columns, and remove the table's first schema. So the first commit saves the ids in idsProperty if
+// they differ from the channel's own (idsToSave). Without that property, the ids come from the table's first schema. If that is
+// gone, a table with commits has the channel's own ids, and a table without commits has the names in its current schema.
 func (a *attempt) numberOriginal() (*columns.Schema, error) {
 	original := a.schema.Original()
 	var ids []int

@@ -78,7 +78,7 @@ func (w *writer) openTable(ctx context.Context) error {
 	return nil
 }
 
-// addRecord is a delivery.Scanner.Add.
+// addRecord converts a record and adds its row. It serves as delivery.Scanner.Add.
 func (w *writer) addRecord(ctx context.Context, data []byte) (*delivery.Problem, error) {
 	row, problem := w.converter.Convert(data)
 	if problem != nil {

@@ -1,4 +1,7 @@
 // Package keys checks key templates, and computes the keys of a channel's objects.
+//
+// A data object's key is the expanded template, a suffix of the form -HASH-SHARD-OFFSET, and the extension. Package delivery
+// defines rounds, ranges, dead letters and redeliveries.
 package keys
 
 import (
@@ -46,7 +49,8 @@ type Namer struct {
 	Redelivery uint64
 	// Index counts the objects with a range's dead letters from 0.
 	Index int
-	// Choice is above 0 if the keys of all lower choices have objects with other records.
+	// Choice selects one of a range's alternative keys. It starts at 0, and a sink takes the next choice if the key already has
+	// an object with other records.
 	Choice int
 }
 

@@ -36,7 +36,8 @@ type Memory struct {
 	testID string
 }
 
-// commit returns errTaken if the key has an object. After errNoConditions, a second upload can succeed.
+// commit completes an upload, unless the key has an object, in which case it returns errTaken. It returns errNoConditions if
+// the store refuses a conditional write. The caller should then upload again, and that commit omits the condition.
 func (b Bucket) commit(ctx context.Context, key string, upload bucket.Upload) error {
 	// Some stores ignore or refuse the condition of Commit.
 	if _, err := bucket.Find(ctx, b.Store, key); err == nil {
@@ -56,8 +57,9 @@ func (b Bucket) commit(ctx context.Context, key string, upload bucket.Upload) er
 	}
 }
 
-// place calls write with one key of a range after the other, until the key is free or its object has the
-// content already. It returns that key.
+// place stores some content under the first of a range's keys (keys.Namer.Choice) that is free or already has the content, and
+// returns that key. write must return errTaken for a key that has an object, and has then reports whether that object has the
+// content.
 func place(n keys.Namer, keyOf func(keys.Namer, *pb.ChannelRange) (string, error), r *pb.ChannelRange,
 	write func(key string) error, has func(key string) (bool, error),
 ) (key string, err error) {
@@ -78,8 +80,10 @@ func place(n keys.Namer, keyOf func(keys.Namer, *pb.ChannelRange) (string, error
 	return "", fmt.Errorf("%s and %d similar keys have other objects: move them away, and let the role read objects", key, maxChoices-1)
 }
 
-// resembles reports whether an object that the role may not read has the predicted content. If the
-// store's ETags are not checksums, as with KMS, the size must do, unless the cluster's history has forked.
+// resembles reports whether an object that the role may not read has the predicted content. An object with the predicted size
+// and ETag has. If only the ETag differs, resembles uploads a probe to learn whether the store's ETags are checksums at all,
+// which they are not with KMS. If they are not, an equal size is enough, except after a fork, when the object may be that of a
+// copy of this cluster.
 func (b Bucket) resembles(ctx context.Context, key string, want bucket.Found, c *pb.Channel) (bool, error) {
 	found, err := bucket.Find(ctx, b.Store, key)
 	if err != nil || found.Size != want.Size || found == want || b.Forked.Load() {

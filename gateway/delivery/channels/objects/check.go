@@ -50,7 +50,7 @@ func (s Sink) Check(ctx context.Context) error {
 	return nil
 }
 
-// Check takes the way of a dead letter with a test object.
+// Check tries the calls that storing dead letters needs, with a test object.
 func (l Letters) Check(ctx context.Context) error {
 	c := l.Keys.Channel
 	key, err := l.Keys.DeadLetters(new(pb.ChannelRange))
@@ -78,7 +78,8 @@ func (b Bucket) try(ctx context.Context, t bucket.Trial) error {
 
 func (m *Memory) lack(err error) { m.Lacks = append(m.Lacks, err) }
 
-// definite makes a store's refusal fatal. member is the request's member that has made the key.
+// definite turns a store's permanent refusal into a delivery.Fatal, and returns other errors unchanged. member is the field of
+// CreateChannel that the user must shorten if the key is too long.
 func definite(err error, member string) error {
 	switch {
 	case errors.Is(err, syscall.ENAMETOOLONG):

@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// markerName begins with the inverted sequence, so that a listing begins with the newest markers.
+	// markerName has the marker's inverted sequence, round, plan id and cluster id. The sequence is inverted so that a listing
+	// begins with the newest markers.
 	markerName = "%016x-%d-%016x-%s"
 	// keptMarkers leaves room for the markers of a few clusters that deliver at the same moment.
 	keptMarkers = 4
@@ -56,7 +57,7 @@ func (m markers) add(ctx context.Context) *pb.ChannelMark {
 	if m.Bucket.touch(ctx, key, m.Keys.Channel) != nil {
 		return nil
 	}
-	// The oldest go first, and only a few in one round.
+	// Keep the newest keptMarkers of the old markers. Delete the oldest first, and at most keptMarkers in one round.
 	for i := len(m.old) - 1; i >= max(keptMarkers, len(m.old)-keptMarkers); i-- {
 		if m.old[i] != key && m.Bucket.Delete(ctx, m.old[i]) != nil {
 			break

@@ -85,7 +85,9 @@ func (e *encoder) release() {
 	}
 }
 
-// matcher searches an existing object for records, in their order.
+// matcher searches an existing object for records, in their order. It tolerates other bytes between them, and notes those as
+// surplus, because the object of an earlier attempt can have records that have expired since. With lines, it searches for a
+// record with the newlines on both sides, so that the record can't match a part of a longer line.
 type matcher struct {
 	source  failureReader
 	content io.Reader // nil at the end, and if the object is not in its format

@@ -161,6 +161,7 @@ func (d *rangeWriter) write(ctx context.Context, key string) error {
 
 // isIn reports whether an existing object has the range's records (D10). It reads the range again:
 // records only ever leave a range, so another attempt's object has all records that remain now.
+// The object may have further records only if some records of the range may have expired.
 func (d *rangeWriter) isIn(ctx context.Context, key string) (same bool, err error) {
 	object, err := bucket.Read(ctx, d.Bucket.Store, key)
 	if errors.Is(err, fs.ErrPermission) {

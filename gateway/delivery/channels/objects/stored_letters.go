@@ -30,7 +30,8 @@ type LetterObject struct {
 // List returns the objects with the dead letters of a range of a redelivery, sorted by their starts. If there are more than
 // limit, it returns the first ones, and at least one more with a later start.
 //
-// It finds objects by their keys, so channels can share a prefix.
+// A key contains a hash of the cluster id, the shard's count of recoveries and the choice (keys.Namer). List computes the key
+// prefix for each combination, called a series, so it never sees the letters of another channel with the same prefix.
 func (l Letters) List(ctx context.Context, r *pb.ChannelRange, limit int) (objects []LetterObject, _ error) {
 	n, end := l.Keys, r.End
 	n.Redelivery = r.LettersOf
@@ -38,7 +39,8 @@ func (l Letters) List(ctx context.Context, r *pb.ChannelRange, limit int) (objec
 	if l.OriginCluster != "" {
 		clusters = append(clusters, l.OriginCluster)
 	}
-	// After a recovery or a restore, the channel delivers some offsets again. Their newer letters replace the older ones.
+	// After a recovery or a restore, the channel delivers some offsets again, and their newer letters replace the older ones.
+	// So go from the newest count of recoveries to the oldest, and end each search where the newer letters begin.
 	for recoveries := int(r.Recoveries); recoveries >= 0; recoveries-- {
 		left := &pb.ChannelRange{Shard: r.Shard, Start: r.Start, End: end, Recoveries: uint32(recoveries)}
 		for _, n.Cluster = range clusters {

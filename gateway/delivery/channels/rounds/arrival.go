@@ -22,7 +22,8 @@ import (
 const (
 	// arrivalsWindow is how long a gateway starts new reads. The remaining ranges wait for a later round.
 	arrivalsWindow = 10 * time.Second
-	// The sum of these two is below the minute after which a silent channel counts as having no gateway.
+	// arrivalsOverdue is how long the reads may take before the channel's status shows the wait. maxPlanBackoff is the longest
+	// pause after they have failed. The sum is below the minute after which a channel without news counts as having no gateway.
 	arrivalsOverdue = 40 * time.Second
 	maxPlanBackoff  = 15 * time.Second
 )

@@ -118,7 +118,8 @@ func (a *attempt) deliverAssigned(ctx context.Context, m *metadata.View, jobs in
 	return result, err
 }
 
-// noteLetters stores why records became dead letters. The note counts as a failure until the round finishes.
+// noteLetters stores why records became dead letters. The note goes into the channel's error field, so it counts as a failure
+// until the round finishes.
 func (a *attempt) noteLetters(ctx context.Context, result delivery.Result) {
 	if t := result.Totals; result.Reason != "" && t.GetDeadLetters() > 0 {
 		note := delivery.LetterNote{Round: a.channel.Rounds + 1, DeadLetters: t.DeadLetters, Records: t.Records + t.DeadLetters, Reason: result.Reason}
@@ -126,7 +127,8 @@ func (a *attempt) noteLetters(ctx context.Context, result delivery.Result) {
 	}
 }
 
-// finish tries to move the cursors until work ends. Its proposals use ctx, because their success ends work.
+// finish commits the end of the round, which moves the cursors, and retries until work ends. Its proposals use ctx instead of
+// work, because renew cancels work as soon as it sees the finished round, which could be before the proposal returns.
 func (a *attempt) finish(ctx, work context.Context, result delivery.Result) error {
 	names := a.unknownNames(work, result)
 	for {

@@ -80,7 +80,8 @@ func (w *worker) runIdlePoller(ctx context.Context) {
 	}
 }
 
-// pollFor wakes the runners that must not rest any longer. One shard is enough to decide that.
+// pollFor polls the shards of the due runners, and wakes each runner whose channel has changed or needs a round before the next
+// poll. It judges each shard's backlog alone, because one due shard makes a round due.
 func (w *worker) pollFor(ctx context.Context, due map[*runner]time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, maxPollPause) // bounds the number of running looks
 	defer cancel()

@@ -13,7 +13,7 @@ import (
 // The rules in this file are pure. Their times are the cluster's, in Unix ms.
 
 const (
-	// rangeBytes is about the size of a range that is due before its freshness, and of the largest range.
+	// rangeBytes is about the size of the largest range. A range of this size is due at once, whatever the freshness.
 	rangeBytes = 64 << 20
 	// roundBytes limits the work that a failure repeats. roundRanges limits the size of a plan.
 	roundBytes  = 512 << 20
@@ -21,6 +21,7 @@ const (
 	// maxPollPause is the longest time between two polls of a channel's shards.
 	maxPollPause = 5 * time.Second
 
+	// assignmentTime is how long an assignment lasts unless the attempt renews it.
 	assignmentTime = 10 * time.Second
 	// yieldTime is how long a worker leaves a failed round to the others, whose settings or network may be better.
 	yieldTime  = 2 * maxJitter

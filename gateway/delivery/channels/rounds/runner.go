@@ -57,7 +57,9 @@ func (r *runner) find(m *metadata.View) (*metadata.Stream, *pb.Channel) {
 	return v, metadata.ChannelByID(v.Stream, r.id)
 }
 
-// step does what is due, and returns the time until the next step.
+// step does what is due, and returns the time until the next step. It checks the destination of a new channel, takes over a
+// planned round whose assignment has lapsed, or polls the shards and plans a round. If no round is due before the next regular
+// poll, it leaves the polling to the idle poller, and blocks until that wakes it.
 func (r *runner) step(ctx context.Context) time.Duration {
 	m := r.Metadata.Load()
 	v, c := r.find(m)

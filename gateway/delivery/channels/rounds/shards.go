@@ -104,6 +104,7 @@ func (w *worker) progress(ctx context.Context, m *metadata.View, node string, cu
 }
 
 // backlogOf returns false if the shard has no backlog, or if its leader has a problem.
+// If all records of the backlog have expired, its range covers them and is urgent, so that a round counts them as expired.
 func backlogOf(sh *pb.Shard, p *pb.ShardProgress, nowMs int64) (backlog, bool) {
 	if len(p.Readers) != 1 || p.Readers[0].Offset >= p.HighWatermark {
 		return backlog{}, false

@@ -4,6 +4,10 @@
 // A round delivers one range of offsets for each of some shards. A gateway proposes these ranges as a plan, and the first plan
 // that the metadata commits never changes. An attempt reads the ranges, and passes their records to a sink, which writes to a
 // bucket or a table. One command then advances the channel's cursors. After a failure, any gateway can repeat the same plan.
+//
+// A gateway has one worker, with one runner for each channel. An attempt holds an assignment, which is a lease on the round in
+// the metadata. It only avoids duplicate work: concurrent attempts are safe. A channel's freshness is the longest time that a
+// record waits for a round.
 package rounds
 
 import (

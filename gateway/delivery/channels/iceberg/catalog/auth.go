@@ -27,8 +27,8 @@ type token struct {
 // maxTokenLife limits how long a token is kept, also if its response has no expires_in.
 const maxTokenLife = 24 * time.Hour
 
-// tokens serves all channels of the process. Only the operator's roles make its keys. Channels that
-// find no token at the same time each get one, so that none waits for another's request.
+// tokens caches the OAuth2 tokens of all channels of the process. It needs no size limit, because its keys come only from the
+// operator's roles. Channels that find no token at the same time each request one, so that none waits for another's request.
 var tokens = struct {
 	sync.Mutex
 	byGrant map[grant]token

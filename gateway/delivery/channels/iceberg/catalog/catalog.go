@@ -77,7 +77,8 @@ func Connect(ctx context.Context, cfg Config, namespace, table string) (*Client,
 	return c, nil
 }
 
-// call sends a GET if the request is nil, and a POST otherwise.
+// call sends a GET if the request is nil, and a POST otherwise. If the catalog refuses an OAuth2 token as expired, call tries
+// once more with a new token.
 func (c *Client) call(ctx context.Context, address string, request, answer any) (err error) {
 	var body []byte
 	method := http.MethodGet

@@ -99,6 +99,10 @@ func (c *Converter) fromNumber(f *columns.Field, text []byte) (v parquet.Value, 
 
 // scaled returns a JSON number times 10^scale as a signed integer of 128 bits. It fails unless the
 // result is whole and has at most 38 digits. Its time is linear, whatever the exponent is.
+//
+// It collects the significant digits in hi and lo, and postpones zeros until another digit follows, because a negative scale
+// may cancel them. For example, "1.50" with scale 1 collects 15 and one postponed zero. Its two decimal places lower the scale
+// to -1, which cancels that zero, so the result is 15.
 func scaled(text []byte, scale int) (hi, lo uint64, ok bool) {
 	digits, zeros := 0, 0 // zeros are the trailing ones, which hi and lo lack
 	shift := func(by int) bool {

@@ -166,7 +166,8 @@ func (c *Converter) Convert(record []byte) (Row, *Problem) {
 	}, nil
 }
 
-// unwrap removes the registry's header: a version, a compression, and the UUID of the schema.
+// unwrap returns a record's JSON. It removes the header of the Glue Schema Registry, which has 18 bytes: the version, the
+// compression (none or zlib), and the UUID of the schema.
 func (c *Converter) unwrap(record []byte) ([]byte, *Problem) {
 	const version, plain, deflated, size = 3, 0, 5, 18
 	switch wrapped := len(record) >= size && record[0] == version && (record[1] == plain || record[1] == deflated); {
@@ -214,6 +215,8 @@ func (c *Converter) absent(n *node, repetition int) *Problem {
 	return c.add(n, parquet.Value{}, repetition, n.definition-1)
 }
 
+// value adds a JSON value to the leaf columns of a field. repetition is the level of the first value that it adds to each
+// column.
 func (c *Converter) value(n *node, raw []byte, repetition int) *Problem {
 	if string(raw) == "null" {
 		return c.absent(n, repetition)

@@ -31,8 +31,9 @@ func timestamp(text []byte) (v parquet.Value, complaint string) {
 	return parquet.Int64Value(micros), unless(ok, "is not a date and time of the form 2026-01-31T12:00:00Z, in the years 1 to 9999")
 }
 
-// parseUnixTime parses a JSON number. Its digits show the unit only for the years 2001 to 2286. Other
-// numbers, such as 20260131, have several readings.
+// parseUnixTime parses a JSON number as a Unix time. The count of its integer digits shows the unit, which works for the years
+// 2001 to 2286. It refuses other numbers, such as 20260131, because they are ambiguous. In each unit, the first 10 digits are
+// the seconds, so the first 16 digits, padded with zeros, are the microseconds.
 func parseUnixTime(number []byte) (micros int64, ok bool) {
 	if bytes.ContainsAny(number, "eE") { // Java prints its doubles this way
 		x, _ := strconv.ParseFloat(string(number), 64) // an overflow gives +Inf, which has too few digits

@@ -1,6 +1,11 @@
 // Package assign decides which gateway works on which task, which is an event source mapping or a mirror. Its loop
 // renews a gateway's assignments, takes free ones, runs a worker for each, spreads them over the gateways, and frees
 // them at exit. It knows nothing of the work itself. See DESIGN.md.
+//
+// An assignment is an item in the lease store that names a task's owner and an epoch. Each take sets a new epoch, and a
+// worker's writes must name it, which fences the previous owner. A gateway renews all its assignments with one heartbeat, and
+// they are free once that heartbeat has lapsed. The roster is all assignments and heartbeats, as one round of the loop has read
+// them. A ban records that a gateway could not reach a task's target, so that the task does not move back to it.
 package assign
 
 import (
@@ -48,8 +53,9 @@ type Config struct {
 	// itself that its task is gone.
 	Interruptible bool
 
-	// Misses reports whether this gateway's last call to a target has missed it. It may be nil. Otherwise the user keeps probing
-	// such targets, so a ban lasts as long as Misses says, and no task moves to a gateway with a ban.
+	// Misses reports whether this gateway's last call to a target has failed to reach it. It may be nil. A user of this package
+	// that sets it must keep probing such targets: a ban then lasts as long as Misses returns true, and no task moves to a
+	// gateway with a ban.
 	Misses func(target string) bool
 	// BlockedStreams returns the ids of the streams in which no task may start yet. It may be nil.
 	BlockedStreams func(*metadata.View, assignments.Roster) map[uint64]bool

@@ -203,6 +203,7 @@ func (l *loop) readRoster(ctx context.Context, view *metadata.View) (*Roster, er
 	}
 	roster := &Roster{Roster: stored, ReadAt: time.Now()}
 	l.roster.Store(roster)
+	// The heartbeat or the read was slow, so the lease store may have delayed the other gateways' heartbeats too.
 	if time.Since(l.heartbeatAt) > HeartbeatEvery {
 		l.outageAt = time.Now()
 	}

@@ -100,7 +100,9 @@ func (l *loop) spread(tasks map[string]Task, roster *Roster) {
 	for id := range tasks {
 		load[roster.Assignments[id].Owner]++
 	}
-	// An owner may postpone its move. So an owner counts only what it gives, and a successor only what it gets.
+	// An owner may postpone its move, so no gateway can count on the moves of others. kept is each gateway's load minus the
+	// tasks that it gives away, and load grows by the tasks that it receives. A move is then right even if no other move
+	// happens.
 	kept := maps.Clone(load)
 	for _, id := range slices.Sorted(maps.Keys(tasks)) {
 		t, stored := tasks[id], roster.Assignments[id]
@@ -127,7 +129,9 @@ func (l *loop) spread(tasks map[string]Task, roster *Roster) {
 	}
 }
 
-// moveForReach bans this gateway for a target that it can't reach, and lets another gateway try.
+// moveForReach bans this gateway for a target that it can't reach, and lets another gateway try. If the best candidate has a
+// ban too, the task moves only after RotateAfter. With Config.Misses it never does, because that candidate keeps probing the
+// target, and lifts its own ban.
 func (l *loop) moveForReach(a *Assignment, target string, state WorkerState, next candidate) {
 	reason := "this gateway can't reach " + l.cfg.Kind.Target
 	l.renewBan(target)

@@ -1,4 +1,5 @@
-// Package mappings serves Lambda's operations for event source mappings. Package pump delivers their records.
+// Package mappings serves Lambda's operations for event source mappings. A mapping invokes a function with batches of a
+// stream's records. Package pump delivers those records. Comments that begin with "Behaviour:" specify an operation.
 package mappings
 
 import (

@@ -68,7 +68,8 @@ func create(c call) (any, *kinesis.Error) {
 	if failure := cmp.Or(c.checkStandby(m, v), c.Quotas.CheckMappings(c.Op, m, v.Name)); failure != nil {
 		return nil, failure
 	}
-	// The choice is stored, because the handler of a mapping that release 1.0.0 created expects aggregates.
+	// A mapping whose source is a fan-out consumer deaggregates KPL records. That is stored instead of derived from the source,
+	// because the function of such a mapping that release 1.0.0 has created expects whole aggregates.
 	s.Unpacks = s.Consumer != ""
 	made := found{m, v, &pb.Mapping{Id: uuid.New().String(), Enabled: in.Enabled == nil || *in.Enabled, Tags: in.Tags, Settings: s}}
 	made.Standby = c.WantsStandby()

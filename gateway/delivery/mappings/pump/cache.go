@@ -20,7 +20,8 @@ const (
 	cacheLife = time.Minute
 )
 
-// cacheBudget shares maxCached equally among the shards that have records to keep. Its lock guards each cache.
+// cacheBudget shares maxCached equally among the shards that have records to keep. A shard's share is maxCached/(busy+1), which
+// leaves room for one more shard. The lock also guards each readCache.
 type cacheBudget struct {
 	mu          sync.Mutex
 	bytes, busy int

@@ -8,8 +8,9 @@ import (
 	"shardstream/metadata"
 )
 
-// When a fence stops a mapping, another site continues from its checkpoints. Within a cycle, a checkpoint covers only
-// the slowest lane, so the shards first finish their cycles.
+// An operator fences a stream before a failover, and another site then continues from the mapping's checkpoints. Within a
+// cycle, a checkpoint covers only the slowest lane, so that site would repeat what the other lanes have finished. The shards
+// therefore finish their cycles before they stop.
 
 const (
 	drainTimeout = 30 * time.Second // the cycle of a failing function never ends

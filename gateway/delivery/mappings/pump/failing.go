@@ -25,8 +25,9 @@ const (
 	loggedAttempt = 3
 )
 
-// trackFailing updates the failing batches after an attempt has replaced b with rest. It gives rest[0] an id if that
-// is a retry of b. It reports whether b was failing, and has now ended.
+// trackFailing updates the shard's list of failing batches after an attempt has replaced b with the batches in rest. If the
+// attempt has failed and rest[0] is a retry of b, it lists rest[0], under an id that a skip request can name. It reports
+// whether b was in the list and has left it.
 func (s *shard) trackFailing(b batch, rest []batch, failed bool) (ended bool) {
 	if failed && rest[0].attempts+rest[0].misses > 0 {
 		s.markFailing(&rest[0])

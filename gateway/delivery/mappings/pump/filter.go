@@ -144,7 +144,9 @@ func formatOf(data []byte) string {
 	return CauseNotJSON
 }
 
-// compare tests the record as an object with the members partitionKey and data.
+// compare tests the record as a JSON object with the fields partitionKey and data. format is the result of formatOf. Data that
+// is not JSON can match in two ways only: through an alternative that needs no data, or as a string, if the pattern lists
+// values for data itself. Gzip data and aggregates never match as strings.
 func (f filter) compare(ctx context.Context, r stream.Record, format string, scratch *[]byte) (_ Cause, ok bool, err error) {
 	doc := kinesis.AppendJSONString(append((*scratch)[:0], `{"partitionKey":`...), r.PartitionKey)
 	*scratch = doc

@@ -16,6 +16,10 @@ import (
 )
 
 // This file keeps the calls of a shard apart when an assignment changes hands (E9).
+//
+// A gateway that gives up a mapping while calls still run first posts a notice in the lease store. The notice says for each
+// shard how long its calls can still take, and the next owner waits that long before it processes the shard. The previous owner
+// shortens the notice as its calls end.
 
 // reportNoticeAfter is how long a shard waits for a previous gateway's call before it reports that.
 const reportNoticeAfter = 15 * time.Second
@@ -190,7 +194,8 @@ func (s *shard) awaitNotices(ctx context.Context) error {
 	}
 }
 
-// noticed returns how much longer the shard must wait.
+// noticed returns how much longer the shard must wait for the calls in notices. A notice counts if it is of this mapping, or of
+// a mapping with the same source and function (workOf), such as a deleted one that this mapping replaces.
 func (s *shard) noticed() (left time.Duration) {
 	r, work, f := s.worker.assignment.Roster(), workOf(s.worker.streamID, s.job.settings), s.cfg.Function(s.job.settings.Function)
 	for _, n := range r.Notices {

@@ -83,7 +83,11 @@ func (s *shard) lacksConsumer() bool {
 	return v == nil || v.Consumer(s.job.consumer) == nil
 }
 
-// attempt does the next thing with a batch. It returns the batches that replace it, and a failed call to report.
+// attempt takes the next step with a batch. It discards the batch on an operator's request, or discards its records that are
+// too old or too large. Otherwise it calls the function, and applies Lambda's retry rules (next) to the result.
+//
+// rest has the batches that replace b, and is empty if b is finished. failed is a call that the caller must report to users. It
+// is nil for the first misses of a function that is only busy (see quietMisses).
 func (s *shard) attempt(ctx context.Context, b batch) (rest []batch, failed *function.Result, err error) {
 	if s.mustSkip(b) {
 		return nil, nil, s.skip(ctx, b)

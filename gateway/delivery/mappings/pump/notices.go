@@ -38,8 +38,9 @@ func (p *pump) deleteNotices(ctx context.Context, m *metadata.View, r assignment
 	return firstErr
 }
 
-// hasTimedOut reports whether a lower timeout has ended the wait for a notice. A later start with the old timeout must
-// not wait again.
+// hasTimedOut reports whether a notice's gateway is gone, and the notice is older than the function's current timeout. An
+// operator can lower that timeout to end the wait (see shard.noticed). The notice must then be deleted, because otherwise a
+// later start with the old timeout would wait again.
 func (p *pump) hasTimedOut(n assignments.Notice, m *metadata.View, r assignments.Roster, running []assign.Task) bool {
 	if _, alive := r.Gateways[n.Gateway]; alive {
 		return false

@@ -10,7 +10,8 @@ import (
 // This file turns stored records into entries. As on AWS, a function and its filters get the stored bytes of each user
 // record, so a mapping neither decompresses nor splits JSON values.
 
-// addRecord adds the stored record at the cycle's end. The cycle can become full within an aggregate.
+// addRecord adds the stored record at the position st.end to the cycle, as one entry or as one for each part, and advances
+// st.end. The cycle can become full within an aggregate. A record that yields no entry at all is counted in st.passed.
 func (s *shard) addRecord(ctx context.Context, st *cycle, record stream.Record, at arrival, scratch *[]byte) (err error) {
 	first, entries := st.end, len(st.entries)
 	var dropped outcome
@@ -56,7 +57,9 @@ func (s *shard) addParts(ctx context.Context, st *cycle, content *payload.Conten
 	return dropped, nil
 }
 
-// open returns nil if the mapping takes a record as one entry. A forwarder deaggregates such an entry itself, but knows no shard.
+// open returns the content of an aggregate, or nil if the mapping takes the record as one entry. A forwarder gets whole
+// aggregates, and deaggregates them itself. It does not know the shard's hash keys, so it can't recognize an aggregate that the
+// KPL has resent. open therefore opens those for a forwarder too, and addRecord drops them.
 func (s *shard) open(record stream.Record) *payload.Content {
 	if !payload.LooksAggregated(record.Data) {
 		return nil

@@ -59,7 +59,9 @@ func (pr *progress) begin(st cycle, inWindow bool) {
 	pr.advance(inWindow)
 }
 
-// advance passes the records that are finished.
+// advance moves pr.at over the cycle's finished entries, up to the first one that still waits, or to the cycle's end. It adds
+// each stored record that it leaves to pr.sums. pr.begun collects the highest outcome of the current record's entries until
+// then, so that an aggregate counts once. Within a window, advance also notes each position in the replay.
 func (pr *progress) advance(inWindow bool) {
 	for st := &pr.cycle; ; pr.next++ {
 		if len(st.passed) > 0 && st.passed[0].before == pr.next {

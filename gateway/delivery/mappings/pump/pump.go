@@ -4,6 +4,16 @@
 // Each shard has a goroutine, which repeats a cycle. It scans records, and keeps a small entry for each. It divides the entries
 // among lanes by partition key (Lambda's ParallelizationFactor), and the lanes invoke the function concurrently. Last, it
 // checkpoints the first record that any lane has not finished.
+//
+// These terms occur throughout:
+//   - A worker runs one mapping while the gateway holds its assignment (see package assign). A job is the worker's run with one
+//     version of the mapping's settings.
+//   - A part is a user record within a KPL aggregate. The cursor is the position in a shard's checkpoint.
+//   - A miss is a call that has not reached the function. It never counts as one of the batch's attempts.
+//   - A slot is the permission to make one call of a function.
+//   - A forwarder is a function that puts the records into another stream (function.Function.Forwards).
+//   - A window is a tumbling window. Its state exists only in memory, so the cursor stays at the start of an open window.
+//   - A successor is the goroutine, at any gateway, that continues a shard from its checkpoint.
 package pump
 
 import (

@@ -12,6 +12,14 @@ import (
 )
 
 // This file lets a successor rebuild the state of an open window from the same records (E10).
+//
+// The cursor stays at the start of an open window, and a successor calls the function with the window's records again. To reach
+// the same state, it must omit the records that were discarded, and must not discard any of the others. So the checkpoint has a
+// replay: how far the window had come, and which runs of records were discarded. For example, with the edges 12 and 15 and
+// reached at 20, the successor omits the records 12 to 14, and retries the others below 20 without limit.
+//
+// A change of the function or the filters (digestOf) invalidates reached and edges. Only the exemption from the age limit
+// stays.
 
 // maxEdges ends a window early, so that its checkpoint stays small. Each run of discarded records has two edges.
 const maxEdges = 512
@@ -20,7 +28,7 @@ const maxEdges = 512
 type replay struct {
 	reached position   // the records before it are finished
 	edges   []position // where runs of discarded records begin and end, in turns
-	timely  uint64     // the records below it have passed the age limit, maybe with other filters or another function
+	timely  uint64     // the records below this offset were young enough once, so the age limit does not apply again
 }
 
 // note extends the replay to a position, whose record has an outcome.
@@ -80,7 +88,9 @@ func digestOf(s *pb.MappingSettings) uint64 {
 	return xxhash.Sum64(fmt.Appendf(nil, "%q %q %q %t", s.Function, s.Qualifier, s.Filters, s.ReportsFailures))
 }
 
-// store adds to a checkpoint what a successor needs besides the cursor.
+// store adds to a checkpoint what a successor needs besides the cursor: the cursor's place within an aggregate, and the replay.
+// Places has a pair for each edge, and a last pair for reached: the offset minus the previous pair's offset, and the part. The
+// replay names the checkpoint's version, so that a rewind, which changes the version, invalidates it.
 func (pr *progress) store(c *pb.MappingCheckpoint, digest uint64) {
 	c.Replay = nil
 	if pr.cursorPart == 0 && pr.replay.timely <= c.Cursor.Offset {

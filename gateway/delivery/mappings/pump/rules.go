@@ -47,7 +47,8 @@ type result struct {
 	onlyFirst bool
 }
 
-// next returns the batches that replace b after a call. With discard, b has used up its attempts.
+// next returns the batches that replace b after a call. With discard, b has used up its attempts. Only a retry of the same
+// batch counts an attempt: the rest of a partly finished batch and the parts of a split batch start again at 0.
 func next(s *pb.MappingSettings, b batch, r result) (rest []batch, discard bool) {
 	switch {
 	case r.ok:
@@ -146,8 +147,9 @@ func (j *job) splitBatches(entries []entry) (batches []batch) {
 	for len(entries) > 0 {
 		n, size := 1, int(entries[0].size)
 		for ; n < min(len(entries), int(j.settings.BatchSize)) && size+int(entries[n].size) <= j.maxRecords; n++ {
-			// A report of a failure names a whole aggregate. If that began within a batch, the response's
-			// state would be kept, and would get the parts before the failed one twice.
+			// Begin a new batch with an aggregate that has several entries. Its parts share a sequence number, so a reported
+			// failure retries all of them. If earlier records of the batch had succeeded, the window would keep the response's
+			// state, and would count the parts before the failed one twice.
 			begins := entries[n-1].offset != entries[n].offset && n+1 < len(entries) && entries[n+1].offset == entries[n].offset
 			if begins && j.settings.ReportsFailures && j.settings.TumblingWindowS > 0 {
 				break

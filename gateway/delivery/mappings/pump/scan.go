@@ -78,7 +78,12 @@ func (st *cycle) skipTo(offset uint64) {
 	st.end = position{offset: offset}
 }
 
-// scan waits until the cycle that begins at a position is due.
+// scan reads records from a position on, and returns their cycle once it is due. That is the case:
+//   - when the cycle is full, or has reached the end of the shard or of its tumbling window;
+//   - when the batching window has passed since its first entry, and the scan has caught up with the shard;
+//   - maxScanMs after its first record, if it has no entry or is still behind, but never within the batching window. The
+//     checkpoint thus advances even while the filters drop all records;
+//   - after maxIdle without any record.
 func (s *shard) scan(ctx context.Context, from position) (cycle, error) {
 	s.cache.dropBelow(from.offset)
 	st := cycle{end: from, entries: make([]entry, 0, len(s.progress.cycle.entries))}
@@ -106,7 +111,7 @@ func (s *shard) scan(ctx context.Context, from position) (cycle, error) {
 			st.endsWindow = last.settled && nowMs >= closesMs
 			untilMs = min(untilMs, max(closesMs, nowMs+longestSettling.Milliseconds()))
 		}
-		// An empty cycle ends a failure of the previous holder, if no record is left to do that.
+		// The checkpoint may show a failure from the previous owner. If no record is left, an empty cycle clears it.
 		clearsFailure := st.end == from && last.settled && !last.behind && s.checkpoint.Error.GetFailures() > 0
 		if st.endsWindow || clearsFailure || nowMs >= untilMs {
 			return st, nil
@@ -156,7 +161,7 @@ func (s *shard) scanPage(ctx context.Context, st *cycle, from position, event *p
 	return result, err
 }
 
-// readAhead returns how many records the cache is likely to have room for.
+// readAhead returns how many records would fill half of the cache's free room, judging by the size of the last ones.
 func (s *shard) readAhead() uint64 {
 	if s.recordBytes == 0 {
 		return 0
@@ -236,7 +241,8 @@ func (s *shard) isFull(st *cycle) bool {
 	return fillsLanes || (n > 0 && s.progress.replay.separates(st.entries[0].position, st.end))
 }
 
-// load passes the records of entries to use, and returns the entries whose records still exist.
+// load reads the records of entries, which must be in order, and passes them to use. It returns the entries whose records still
+// exist. An entry that a page covers without having its record has expired.
 func (s *shard) load(ctx context.Context, entries []entry, use func(entry, stream.Record)) (present []entry, err error) {
 	present, left := make([]entry, 0, len(entries)), entries
 	take := func(record stream.Record) {

@@ -293,7 +293,9 @@ func clearFailures(c *pb.MappingCheckpoint) {
 	}
 }
 
-// retry calls f until it succeeds. It reports a failure that outlasts a failover, or that no failover can end.
+// retry calls f until it succeeds, ctx ends, or the shard is recovered or gone. It reports a failure to users once the backoff
+// has reached its maximum, so that a short failover stays invisible. It reports a blocked read (reader.IsBlocked) at once,
+// because no failover ends that. what completes the sentence "can't ...".
 func (s *shard) retry(ctx context.Context, what string, f func() error) error {
 	for failures, reported := 0, false; ; failures++ {
 		route := s.route.Load()

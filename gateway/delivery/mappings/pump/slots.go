@@ -15,16 +15,21 @@ import (
 // This file decides which batch may call a function next.
 
 const (
-	// After a throttle, the limit rises with each call from the regainAfter-th on, and every regainEvery, as calls may hang.
+	// After a throttle, the limit rises by one with each accepted call from the regainAfter-th on. While batches wait, it also
+	// rises every regainEvery, because the running calls may hang.
 	regainAfter, regainEvery = 4, 30 * time.Second
 	longestGap               = 5 * time.Second
 )
 
 // slots shares the calls that one gateway makes to one function.
 //
-// The mapping with the fewest running calls goes first. Shards take turns in rounds, and within a round
-// the oldest record goes first. A throttle slows all calls, and its batch keeps its round. Otherwise the
-// shard that has just had a call would win each time, while the others pause.
+// The mapping with the fewest running calls goes first. Its shards take turns in rounds: each batch gets the round after its
+// shard's previous one, or the current round if that is later. The lowest round goes first, and within a round the oldest
+// record. Ordering by age alone would let one old backlog starve all other shards.
+//
+// A throttle lowers limit to the number of calls that still run. If the function throttles even a single call, gap also spaces
+// out the starts of calls. Accepted calls shrink the gap and raise the limit again. A throttled batch keeps its round.
+// Otherwise the shard that has just had a call would win each time, while the others pause.
 type slots struct {
 	mu      sync.Mutex
 	f       *function.Function   // as the latest caller knows it, because the roles file can change
@@ -129,7 +134,8 @@ func (c *caller) free(b *batch, r function.Result) {
 	s.update(func() {
 		s.hold(c.user, -1)
 		if r.Throttled() {
-			// A single throttle may be chance. After many, the function may refuse just this batch.
+			// Widen the gap only if no other call runs and none was accepted since the last throttle, because a single throttle
+			// may be chance. After many misses of one batch, the function may be refusing just that batch.
 			if s.running == 0 && s.accepted == 0 && b.misses < quietMisses {
 				s.gap = wait.Backoff{First: missBackoff.First, Max: longestGap}.Next(s.gap)
 			}

@@ -43,7 +43,9 @@ type tail struct {
 	seenMs        int64  // when that page arrived
 }
 
-// note records a page from the leader. event is the page's source, or nil after a Read call.
+// note records a page from the leader. event is the page's source, or nil after a Read call. The shard follows events once a
+// page has reached the high watermark, and for as long as the events keep up with the shard's end. Otherwise it uses Read
+// calls.
 func (t *tail) note(p shardread.Page, event *pb.TailEvent, nowMs int64) {
 	isRecent := p.Records > 0 && p.LastArrivalMs-p.ArrivalMs < maxTailLagMs
 	continues := event != nil && !p.More && (isRecent || event.NeedsBytes > 0)

@@ -134,6 +134,7 @@ func (w *worker) whenIdle() context.Context {
 	return idle
 }
 
+// workOf identifies a mapping's source and function. It lets a notice apply to a new mapping that replaces a deleted one.
 func workOf(streamID uint64, s *pb.MappingSettings) string {
 	return fmt.Sprintf("%d/%s/%s", streamID, s.Consumer, targetOf(s))
 }

@@ -155,8 +155,13 @@ func readReplacedShard(c *operation.Call, t leaders.Target, from *source.Stream,
 	return sh
 }
 
-// toSource returns the sequence number after which a consumer at a local offset continues in the source's shard.
-// It returns "" for the oldest record.
+// toSource returns the sequence number after which a consumer at a local offset continues in the source's shard. It returns ""
+// for the oldest record. An offset among the diverged records counts as sharedEnd.
+//
+// If the record before the offset is deleted here, it may have diverged too, and its number could then skip records of the
+// source. In that case the consumer starts at the source's oldest record if that follows the number. Otherwise the number is
+// used only if it is exact, and comes from the same writer as that oldest record: both have the same creation second, and the
+// shard has had no recovery. Any other position is unknown.
 func (sh replacedShard) toSource(offset stream.Offset) (after string, known bool) {
 	offset = min(offset, sh.sharedEnd)
 	if !sh.readable || offset == 0 {
@@ -182,7 +187,9 @@ func (sh replacedShard) toSource(offset stream.Offset) (after string, known bool
 	return "", false
 }
 
-// fromSource returns the local offset for a consumer that continues after a sequence number in the source's shard.
+// fromSource returns the local offset for a consumer that continues after a sequence number in the source's shard. It searches
+// the shared records for the first one with a higher number. The offset is unknown if the source may lack some of those
+// records, because the consumer has then never seen them.
 func (sh replacedShard) fromSource(after string) (_ stream.Offset, known bool) {
 	position, err := stream.ParseSequence(after)
 	if err != nil || !sh.readable || sh.hasGaps {

@@ -18,10 +18,12 @@ import (
 
 // This file reads what the comparison before a replacement needs to know about the source's shards.
 
-// emptyPages is how many empty pages a comparison reads before it takes a record for missing. That can only count too many.
+// emptyPages is how many empty pages a comparison reads before it treats a record as missing at the source. A wrong guess can
+// only make the comparison overestimate the records that a replacement discards.
 const emptyPages = 5
 
-// firstAtSource is mirrorcheck.ShardComparison.FirstFrom.
+// firstAtSource returns the source's first record in a shard from a sequence number on, or its oldest record if number is "".
+// It serves as mirrorcheck.ShardComparison.FirstFrom.
 func firstAtSource(ctx context.Context, from *source.Stream, shard uint32, number string) (r mirrorcheck.SourceRecord, found bool, _ error) {
 	page, err := firstPage(ctx, from, shard, number)
 	if number != "" && source.IsInvalidArgument(err) { // the number comes from a promotion that the source never copied

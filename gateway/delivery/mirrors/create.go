@@ -219,7 +219,8 @@ func examine(ctx context.Context, from *source.Stream, mirror *pb.Mirror, discov
 	return &examined{command, append(tables, discovered.tables...), described, isEncrypted}, nil
 }
 
-// commit creates the tables first, so that no mirror lacks one. After a refusal, it deletes them again.
+// commit creates the copies of the lease tables, and then the mirror, so that no mirror ever lacks one of its tables. If the
+// cluster refuses the mirror, commit deletes the copies again.
 func commit(c *operation.Call, command *pb.CreateStream, tables []*pb.Table, d *discovery, replace replacing, s operation.Subject) *kinesis.Error {
 	undo, failure := createCopies(c, command.NewMirror.Mirror, s.Name, tables, d, replace)
 	if failure != nil {

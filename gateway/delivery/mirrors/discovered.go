@@ -25,7 +25,8 @@ type discovery struct {
 	warnings []string
 }
 
-// run examines the tables. Those of known libraries come first, so that others use up neither their places nor their time.
+// run adds the tables that the source reports. A table with the layout of a known consumer library is required, and any other
+// is optional. The required ones come first, so that optional tables use up neither metadata.MaxMirrorTables nor the deadline.
 func (d *discovery) run(ctx context.Context, from *source.Stream, listed []source.Shard) error {
 	inventory, err := from.Inventory(ctx)
 	if err != nil && !errors.Is(err, source.ErrNoInventory) {

@@ -142,6 +142,10 @@ func reportedPosition(c *operation.Call, t leaders.Target, offset uint64) string
 // numberBefore returns a sequence number after which the record at an offset comes, or "" if the shard is unreadable.
 // Only a position inside a mirrored or promoted shard needs a call. If such a shard has no record left from which to
 // tell the number, the result is the shard's StartingSequenceNumber.
+//
+// A shard's own records have numbers that follow from their offsets. Copied records keep the source's numbers, so only the
+// shard leader or the metadata of a trim knows them. At the end of a promoted shard, the next record will be its own, so the
+// number can be computed even if no record is left.
 func numberBefore(c *operation.Call, t leaders.Target, offset uint64) string {
 	sh, next := t.Shard, stream.Offset(offset)
 	if !sh.Mirrored || offset == 0 {

@@ -17,6 +17,9 @@ import (
 )
 
 // This file keeps a promoted stream from locking its users out (M15).
+//
+// A mirror copies the Deny statements of its source's resource policies. A lockout is a Deny that refuses puts, reads or the
+// promotion to the whole account, or whose condition the gateways can't evaluate.
 
 // asker returns the caller, its connection and the time, as policies see them.
 func (w viewer) asker() policy.Request {

@@ -4,6 +4,10 @@
 // A mirror reads its source stream with a delivery role, which the operator has configured. In a failover, a fence makes the
 // source refuse puts, and a promotion makes the mirror writable. In the failback, a new mirror replaces the original stream.
 // A standby is a consumer of a mirror that follows the position of its counterpart at the source, and starts at the promotion.
+//
+// An undo brings a replaced stream back. A loss is a named risk of an operation, which the operation refuses unless the request
+// accepts it by name. The drill is the command that checks whether a mirror is ready for a failover. A mirror inherits its
+// source's creation time, so equal creation times, compared in whole seconds, show that two streams share a history.
 package mirrors
 
 import (

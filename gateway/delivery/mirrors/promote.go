@@ -19,6 +19,15 @@ import (
 
 // A release and a promotion wait for the copier, which may run in another gateway. The gateway keeps nothing, so
 // the caller repeats its call with the time at which it began.
+//
+// The gateway judges from the status that the copier saves. These times matter, all by the cluster's clock:
+//   - sinceMs: the caller's first call. Only what the copier has seen since then shows the source's present state.
+//   - CopiedMs: when the mirror stored its newest record.
+//   - CompleteMs: the mirror has all records that the source had at this time.
+//   - WrittenAfterMs: the source has taken a record after this time.
+//   - FollowedMs of a standby: when its counterpart had the position that the standby has.
+//   - NowMs of a mirrorcheck.Mirror: the time of the status plus its age. It is ahead of the cluster time only if that was
+//     turned back, and the status then proves nothing.
 
 const (
 	// quietMs is how long the source must take no record before a promotion.
@@ -27,7 +36,8 @@ const (
 	patienceMs = 10_000
 )
 
-// newStep begins again if the cluster's time was turned back.
+// newStep returns the response to one call of a waiting caller, with the time at which the wait began. That is the present for
+// a first call, and also if the caller's time lies in the future, because the cluster time was turned back.
 func newStep(c *operation.Call, in mirrorcheck.Wait) *mirrorcheck.Step {
 	if nowMs := c.Clock.NowMs(); in.SinceMs <= 0 || in.SinceMs > nowMs+copier.AheadMs {
 		return &mirrorcheck.Step{SinceMs: nowMs}
@@ -137,7 +147,13 @@ func promotion(t leaders.Target, keepShards bool) *pb.Command {
 	return &pb.Command{Op: &pb.Command_FollowSource{FollowSource: &pb.FollowSource{StreamId: t.Stream.Id, Promote: true}}}
 }
 
-// awaitQuiet returns what a promotion must wait for, or "".
+// awaitQuiet returns what a planned promotion must wait for, or "". It fails if the source has taken a record since the
+// caller's first call at sinceMs. The promotion may go on when all of this holds:
+//   - Each of the tables was copied from a scan that began at sinceMs or later.
+//   - The mirror has caught up at sinceMs or later, and at least quietMs after it stored its last record.
+//   - The standbys have positions from sinceMs or later, and from at least quietMs/2 after that record. The source's consumers
+//     have thus had 5 s to process the last records, which the standbys would otherwise repeat. That time ends within the quiet
+//     period, so the two waits overlap.
 func awaitQuiet(c *operation.Call, m *mirrorcheck.Mirror, saved *pb.MirrorStatus, sinceMs int64, tables []string) (waitsFor string, _ *kinesis.Error) {
 	waitsFor, failure := awaitTables(c, m, sinceMs, tables...)
 	switch {
@@ -157,8 +173,11 @@ func awaitQuiet(c *operation.Call, m *mirrorcheck.Mirror, saved *pb.MirrorStatus
 	return cmp.Or(waitsFor, awaitStandbys(m, positionsMs)), nil
 }
 
-// awaitStandbys returns what a promotion must wait for until the standby consumers have their carried positions, and their
-// counterparts' positions of a time, or "". It stops waiting after a while, and an old position then counts as a loss.
+// awaitStandbys returns what a promotion must wait for, or "". Each standby needs a position that its counterpart had at
+// sinceMs or later, and must have reached its carried position (carry.go), if it has one.
+//
+// An old position only makes a standby repeat records, so the wait ends after 30 s, in which the copier fetches the source's
+// positions about three times. A position that is too old then counts as a loss.
 func awaitStandbys(m *mirrorcheck.Mirror, sinceMs int64) (waitsFor string) {
 	if m.NowMs >= sinceMs+3*patienceMs {
 		return ""
@@ -172,7 +191,9 @@ func awaitStandbys(m *mirrorcheck.Mirror, sinceMs int64) (waitsFor string) {
 	return ""
 }
 
-// finish sets the last copied numbers of the shards that were open at the promotion (M6).
+// finish completes the step for a stream that is not a mirror any more. For each shard that was open at the promotion, it
+// reports the sequence number of the last copied record (M6). Those are the mirrored shards without a SourceEnd. A promotion
+// has either kept them open (Promoted), or closes them and creates new shards. finish fails if the stream has no such shard.
 func finish(c *operation.Call, t leaders.Target, step *mirrorcheck.Step) *kinesis.Error {
 	for _, t.Shard = range t.Stream.Shards {
 		if !t.Shard.Mirrored || t.Shard.SourceEnd != "" || !metadata.IsListed(t.Shard) {
@@ -196,7 +217,11 @@ func finish(c *operation.Call, t leaders.Target, step *mirrorcheck.Step) *kinesi
 	return nil
 }
 
-// lastCopied returns the number of the last record that a promoted or closed shard has copied, or "".
+// lastCopied returns the sequence number of the last record that a promoted or closed shard has copied, or "".
+//
+// For a closed shard, it asks for the position before the shard's end. That position is the last record's number with the flag
+// Behind, which means "just after this record", so clearing the flag gives the record's own number. If the shard has no record
+// left, the position is the shard's starting sequence number, which lacks the flag.
 func lastCopied(c *operation.Call, t leaders.Target) (string, *kinesis.Error) {
 	if t.Shard.Promoted {
 		return records.LastCopied(c, t)

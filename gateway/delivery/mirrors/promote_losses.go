@@ -26,8 +26,9 @@ func checkPlanned(c *operation.Call, roles *deliveryroles.Set, t leaders.Target,
 	return "", refuseLosses(m, append(check.Losses(), m.PromotionLosses()...), in)
 }
 
-// checkForced lets a forced promotion pass if the source is lost, or if the caller treats a running source as lost.
-// A source that is fenced and works has no excuse for a loss, so its mirror gets a moment to copy the last records.
+// checkForced returns what a forced promotion must wait for, or "". The promotion passes without any check if the source is
+// lost or deleted, or if the caller has accepted the loss "unfenced", and so treats a running source as lost. A source that is
+// fenced and works still has the last records, so the mirror gets patienceMs to copy them, before they count as a loss.
 func checkForced(c *operation.Call, roles *deliveryroles.Set, t leaders.Target, m *mirrorcheck.Mirror, in mirrorcheck.Wait) (waitsFor string, _ *kinesis.Error) {
 	if slices.Contains(in.AcceptLoss, mirrorcheck.LossUnfenced) {
 		return "", nil

@@ -22,10 +22,16 @@ import (
 )
 
 // A mirror follows the encryption and the access restrictions of its source (M14).
+//
+// Following only restricts: the mirror adds the source's Deny statements to its own policies, and never adds an Allow. Its
+// history (restrict.History) says what came from the source, so that the mirror can remove that once the source has. If the
+// source's restrictions can't be read or enforced, they are in doubt. The mirror then keeps copying, but withholds its records
+// from clients, because an unknown Deny could name any caller. The history and the doubt are system tags of the stream.
 
 const (
 	protectEvery = 5 * time.Second
-	// AWS limits the calls for policies and descriptions per account, so all mirrors together ask it once in awsSpacing.
+	// AWS limits the calls for policies and descriptions per account. So the pause for a source other than Shardstream is
+	// awsSpacing for each mirror of the cluster, and at least protectEveryAtAWS.
 	protectEveryAtAWS, awsSpacing = 10 * time.Second, time.Second
 )
 
@@ -46,7 +52,8 @@ func isDoubt(err error) bool {
 	return ok || source.HidesRestrictions(err)
 }
 
-// protect is copier.Config.Protect.
+// protect gives a mirror its source's current restrictions and encryption, and returns the pause before its next call. It
+// serves as copier.Config.Protect.
 func (p *protector) protect(ctx context.Context, streamID uint64) (pause time.Duration, _ error) {
 	m := p.service.Metacache.Load()
 	v := m.Stream(streamID)

@@ -21,6 +21,8 @@ import (
 )
 
 // This file has what the creation, the promotion and the exemption of a mirror do about its protection.
+// A mirror's protection is the encryption and the access restrictions that it takes from its source (protection.go). An
+// exemption is an accepted loss that lets a mirror do without one of the two.
 
 // exemptions maps each loss that exempts a mirror to the operation with which a caller could cause it by hand.
 var exemptions = map[string]kinesis.Op{

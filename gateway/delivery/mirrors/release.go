@@ -133,7 +133,10 @@ func unlock(c *operation.Call, t leaders.Target, table string) *kinesis.Error {
 	return nil
 }
 
-// awaitTables returns what a caller must wait for until tables show a scan since a time. It fails if that can't come.
+// awaitTables returns what a caller must wait for until each of the tables was copied from a scan that began at sinceMs or
+// later. It fails if waiting is unlikely to help: the mirror is broken, no gateway copies it, its status is unreadable or its
+// copy has failed for patienceMs, or a table still fails after twice that time. A table gets longer because it is scanned only
+// every copier.ScanEvery, so its error may be from before sinceMs.
 func awaitTables(c *operation.Call, m *mirrorcheck.Mirror, sinceMs int64, tables ...string) (waitsFor string, _ *kinesis.Error) {
 	refuse := func(problem string) (string, *kinesis.Error) {
 		return "", conflict("MirrorFails", "Nothing was changed, because the mirror %s %s. If the source is lost, promote the mirror with --force.", m.Stream, problem)

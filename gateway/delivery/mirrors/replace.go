@@ -52,7 +52,9 @@ func Compare(c *operation.Call, roles *deliveryroles.Set, name string, in mirror
 	return compare(c, t, from, mirror, in)
 }
 
-// checkReplacement refuses a replacement unless the caller may delete the stream, and has accepted what it discards.
+// checkReplacement refuses a replacement unless the caller may delete the stream, and has accepted what it discards. in.Discard
+// is the most records that the caller accepts to lose. If the caller has saved the records to files (SavedFencedMs), the stream
+// must have stayed fenced since then, and only the records that the source never copied count against that number.
 func checkReplacement(c *operation.Call, t leaders.Target, from *source.Stream, mirror *pb.Mirror, in mirrorcheck.Request) (*mirrorcheck.Discards, *kinesis.Error) {
 	if denied := c.Require(kinesis.DeleteStream, t.Stream.Name); denied != nil {
 		return nil, denied
@@ -136,6 +138,9 @@ func listActiveSource(ctx context.Context, from *source.Stream, described source
 	return from.Shards(ctx)
 }
 
+// compareShard counts the records of a local shard that the source's shard lacks. Both have the offsets [sharedFrom, sharedTo).
+// The records before that range are Older, and those after it have Diverged. InGaps counts the records within the range that
+// the source lacks.
 func compareShard(c *operation.Call, t leaders.Target, from *source.Stream, there source.Shard, withRanges bool) (mirrorcheck.ShardDiscards, error) {
 	result := mirrorcheck.ShardDiscards{Shard: stream.ShardName(t.Shard.Number)}
 	start, noStart := records.Position(c, t, kinesis.ShardIteratorTypeTrimHorizon, nil, nil)

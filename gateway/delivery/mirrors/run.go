@@ -58,7 +58,8 @@ func sourceOf(roles *deliveryroles.Set, m *pb.Mirror) (*source.Stream, error) {
 	return from, redact.Public(err)
 }
 
-// follow is copier.Config.Propose. A tenant who owns the source must not get a longer retention that way.
+// follow commits a command of the copier, and serves as copier.Config.Propose. It checks a longer retention period against the
+// tenant's quota, because a tenant who owns the source could otherwise evade that quota by raising the source's retention.
 func follow(c *operation.Call, command *pb.Command) (*pb.CommandResult, error) {
 	defer c.StopWaiting()
 	f := command.GetFollowSource()

@@ -67,7 +67,9 @@ func Settings(c *operation.Call, roles *deliveryroles.Set, name string, in mirro
 	}, nil
 }
 
-// noteCopyable adds what the caller is about to copy to a mirror's history. The source may revoke it before the copier sees it.
+// noteCopyable adds the grants and consumers that the caller is about to copy to the mirror's history of what came from the
+// source (restrict.History). The source may revoke one of them before the copier has seen it. Without the entry, the mirror
+// would take the copy for its operator's own, and keep it.
 func noteCopyable(c *operation.Call, m *metadata.View, v *metadata.Stream, inventory source.Inventory) *kinesis.Error {
 	if v.Status != pb.StreamStatus_STREAM_STATUS_ACTIVE || inventory.HiddenRestrictions(definition.Of(m, v)) != nil {
 		return nil

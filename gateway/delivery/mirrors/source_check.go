@@ -20,8 +20,10 @@ import (
 	"shardstream/stream"
 )
 
-// The copier does not repeat these checks in the background, because the source's oldest records can be in its archive.
-// Their errors name no node or other stream of this cluster, so a restricted caller may see them.
+// This file asks a mirror's source directly, for a drill or a promotion: is it available, is it fenced, and does it still have
+// records that the mirror has trimmed? The copier does not repeat these checks in the background, because the source's oldest
+// records can be in its archive. Their errors name no node or other stream of this cluster, so a restricted caller may see
+// them.
 
 // oldestReads limits the shards whose oldest records a process reads at a time, and so the memory of the responses.
 var oldestReads = make(chan struct{}, 8)

@@ -151,7 +151,13 @@ func (cl *claim) run() *kinesis.Error {
 	}
 }
 
-// try makes one attempt. It is not done if a concurrent request is in the way.
+// try makes one attempt to get the table copied. done is false if a concurrent request is in the way. The local table of that
+// name decides what happens:
+//   - If there is none, try creates the copy.
+//   - If it belongs to clients, try replaces it, provided that the request allows that.
+//   - If another mirror copies it, the two mirrors share that copy.
+//   - If it names a mirror that does not copy it, it is a leftover, which try replaces. But a new, empty one may belong to a
+//     request that has yet to commit its mirror, so try waits until that request would have timed out.
 func (cl *claim) try(ctx context.Context) (done bool, _ error) {
 	if err := cl.recoverProtection(ctx); err != nil {
 		return false, err

@@ -195,7 +195,8 @@ func commitUpdate(c *operation.Call, t leaders.Target, u *pb.MirrorUpdate) *kine
 	return failure
 }
 
-// settleTables unlocks the removed tables. It also checks the added ones, which a client's write could take until the commit.
+// settleTables unlocks the removed tables. It also checks that the added tables still belong to the mirror, because until the
+// update was committed, a client's write could have taken them over.
 func settleTables(c *operation.Call, t leaders.Target, u *pb.MirrorUpdate) *kinesis.Error {
 	for _, table := range u.RemoveTables {
 		if failure := unlock(c, t, table); failure != nil {

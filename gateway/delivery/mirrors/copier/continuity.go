@@ -15,6 +15,11 @@ import (
 
 // A source moves an iterator past records that it no longer has, and gives no error. This file decides whether an
 // iterator continues the copy, leaves a gap, or contradicts the copy (M1, M7).
+//
+// A new iterator starts at the last copied record. If its first page begins with exactly that record, the iterator has joined
+// the log, and its later pages need no check. It becomes untrusted when the source may have moved it: after trustMs without a
+// response, or while the shard lags by almost the shortest possible retention period. A page from an untrusted iterator is
+// doubted, and is stored only after recheckLast or confirm has vouched for it.
 
 const (
 	// trustMs is how long an iterator is used without a new comparison. A restore of the source takes longer.
@@ -101,8 +106,10 @@ type untrustedPage struct {
 	beganMs int64
 }
 
-// confirm returns the previous doubted page if this one begins as that did, or else nil. In between, a new iterator has
-// found the last copied record, so that page had not moved. Without this rule, a slow source could stop the copy.
+// confirm remembers a doubted page, which the caller drops with its iterator unless confirm returns a result. If the previous
+// dropped page began with the same record, confirm returns that page. Between the two, a new iterator has found the last copied
+// record, so the earlier page had not moved, and neither has this one. Without this rule, a source that is so slow that each
+// page is doubted could stop the copy.
 func (s *shard) confirm(page *polledPage) *untrustedPage {
 	previous := s.dropped
 	s.dropped = &untrustedPage{began: page.began, beganMs: page.beganMs}
@@ -163,6 +170,11 @@ func (s *shard) checkContinuity(ctx context.Context, page source.Page) ([]source
 
 // findOverlap compares a first page with the log's end. It changes nothing, and its only errors are contradictions.
 // Records that arrived before expiredMs have expired here.
+//
+// If the page lacks the last copied record, the source may have trimmed it, let it expire, or lost it. A record that is too
+// young for any retention period was lost. If it is older, but still within the present retention period, a second iterator at
+// the source's oldest record decides (shard.missed): an earlier record there is a divergence, and otherwise the retention
+// period must once have been shorter.
 func (s *shard) findOverlap(page source.Page, nowMs, expiredMs int64) (overlap, error) {
 	records, name := page.Records, stream.ShardName(s.number)
 	o := overlap{records: records, mayLack: s.owedMs() < nowMs-s.safeAgeMs()}

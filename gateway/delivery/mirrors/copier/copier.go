@@ -5,6 +5,11 @@
 // log. A gap is a range of records that the source has deleted before their copy. A divergence is a source whose history no
 // longer matches the copy, and stops the mirror permanently. The source's inventory lists its consumers with their positions,
 // which the mirror's standby consumers follow.
+//
+// A page is one response to GetRecords. A refresh fetches the source's listing (ListShards) and, if needed, its description
+// (DescribeStreamSummary). A record's sequence number has a creation second and a counter, and sorts by them in that order. The
+// creation second is at first that of the shard, but AWS advances it about once a day, and so does a promotion. A shard owes
+// the records that it is meant to copy and does not have yet.
 package copier
 
 import (

@@ -233,6 +233,8 @@ func (s standby) lowestOffset(sh *pb.Shard, located map[numberInShard]uint64) (l
 	return lowest, allKnown
 }
 
+// offsetOf returns the local offset for one counterpart's position in a shard. A position among deleted records is only a lower
+// bound, so it does not move back a standby that has followed before.
 func (s standby) offsetOf(counterpart source.Delivery, sh *pb.Shard, located map[numberInShard]uint64) (offset uint64, known bool) {
 	positions := counterpart.Positions
 	i, isListed := slices.BinarySearchFunc(positions, sh.Number, func(p source.ShardPosition, n uint32) int { return cmp.Compare(p.Shard, n) })

@@ -8,8 +8,9 @@ import (
 	"shardstream/internal/wait"
 )
 
-// A Shardstream source can tell in one call which iterators are idle. So a shard that has caught up stops polling, and takes part
-// in the mirror's idle checks instead. The calls then follow the records, and not the shards.
+// A Shardstream source can tell in one call which of many iterators are idle. So a shard that has caught up rests: it stops
+// polling, and takes part in the mirror's idle checks instead. The number of calls then grows with the traffic, and not with
+// the number of shards.
 
 // idleTimeout ends a check while its shards still trust their iterators, so that they can poll by themselves.
 const idleTimeout = trustMs / 2 * time.Millisecond

@@ -28,8 +28,10 @@ func sameListing(a, b []source.Shard) bool {
 	return slices.EqualFunc(a, b, func(x, y source.Shard) bool { return x.End == y.End && proto.Equal(x.SourceShard, y.SourceShard) })
 }
 
-// withoutEarlyChildren cuts a listing at the first new number that it lacks, because the mirror can't create a shard after one with a
-// higher number (M4). A source can also skip a number, which counts once the listing is settled and lacks no children.
+// withoutEarlyChildren cuts a listing at the first shard number from next on that the listing lacks. The missing shard may
+// still appear, and the mirror can't create it after a shard with a higher number (M4). A source can also skip a number
+// permanently. So the listing stays whole once it is settled, which means unchanged for listingLag, and its open shards cover
+// all hash keys.
 func withoutEarlyChildren(listed []source.Shard, next uint32, isSettled bool) []source.Shard {
 	if isSettled && hasAllChildren(listed) {
 		return listed

@@ -10,7 +10,7 @@ import (
 // crossing again what the copy has already checked.
 
 const (
-	// emptyPagesBeforeSkip is how many empty pages in a row show such a source.
+	// emptyPagesBeforeSkip is how many empty pages in a row show that the iterator is crossing a time without records.
 	emptyPagesBeforeSkip = 3
 	// skipSlackMs covers the difference between the clocks, and arrival times that are out of order.
 	skipSlackMs = 2 * clockSlackMs
@@ -36,18 +36,19 @@ func (s *shard) crossQuietTime(ctx context.Context, from Source, page *polledPag
 }
 
 // skipTargetMs returns an arrival time before which the source has no record that the log lacks, or 0 if the iterator must not skip.
+// An iterator must not skip if checkContinuity still needs to see the records at its position.
 func (s *shard) skipTargetMs() int64 {
 	toMs := s.checkedMs - skipSlackMs
 	switch {
 	case s.mirror.described().IsShardstream: // a mirror gets records with old arrival times
 		return 0
 	case s.last == nil:
-		if s.reader.joined { // join drops the records that have expired here
+		if s.reader.joined { // checkContinuity drops the records that have expired here
 			return 0
 		}
 	case toMs <= s.last.ArrivalMs:
 		return 0
-	case !s.reader.joined && s.last.ArrivalMs >= s.horizonMs(0)-2*skipSlackMs: // join must still find that record
+	case !s.reader.joined && s.last.ArrivalMs >= s.horizonMs(0)-2*skipSlackMs: // checkContinuity must still find it
 		return 0
 	}
 	return toMs

@@ -23,7 +23,8 @@ import (
 const (
 	// An early refresh waits for refreshPause.
 	refreshEvery, refreshPause = 5 * time.Second, time.Second
-	// A scaling leaves a chain of shards, and each link takes a refresh. Shardstream has no quota that forbids a shorter pause.
+	// chainPause replaces refreshPause just after a reshard of a Shardstream source, which has no quota on listings.
+	// UpdateShardCount leaves a chain of many reshards, and the mirror needs one refresh for each.
 	chainPause = 20 * time.Millisecond
 	// An account at AWS has only 20 descriptions a second, whereas each stream has its own quota of listings. So a mirror
 	// rarely describes an unchanged source, and all mirrors of a cluster together do that at most once in describeSpacing.

@@ -22,7 +22,7 @@ const (
 	maxBatchRecords, maxBatchSize = 500, 1 << 20
 	// responseCopies weighs a response in the budget, because its records are copied several times until they are stored.
 	responseCopies = 2
-	// behindSlackMs is the age that an unread record can have although a page with records is not behind.
+	// behindSlackMs is how old an unread record can be even though a page with records reports no lag.
 	behindSlackMs = 1000
 )
 
@@ -100,7 +100,8 @@ func beginsCopy(v *metadata.Stream, sh *pb.Shard) bool {
 	return true
 }
 
-// run continues after the shard's end, because a restore of the source can give the shard another one (M4).
+// run polls the source's shard until ctx ends. It keeps running after the shard's end, because a restore of the source can give
+// the shard another end (M4).
 func (s *shard) run(ctx context.Context) {
 	defer s.attempts.succeed()
 	hasWork := func() bool {
@@ -407,8 +408,14 @@ func (s *shard) adoptCreationSecond(ctx context.Context, created int64) error {
 	return nil
 }
 
-// notePage publishes the result of a poll. An end counts only with an iterator that is newer than the end's listing,
-// because an old iterator also finds the end of a shard that a restore has cut short (M4).
+// notePage publishes the result of a poll.
+//
+// An empty page without lag shows that the shard had caught up when the poll began. A busy shard never returns one. There, a
+// page without lag shows that the shard had caught up behindSlackMs earlier (nearMs), which counts once the next page has
+// records.
+//
+// The end of a closed shard counts only with an iterator that is newer than the listing that showed the end, because an old
+// iterator also finds the end of a shard that a restore has cut short (M4).
 func (s *shard) notePage(page *polledPage, hasStored bool) {
 	if page.Trim.BeforeMs != 0 {
 		s.passed = page.Trim.Offset + uint64(len(page.Records))

@@ -23,7 +23,9 @@ func (s *shard) knowsLastOffset(t kinesis.Trim) bool {
 	return !t.Mirrored || s.last.Created == t.PromotedS
 }
 
-// lacksTrimmed reports whether the source may have trimmed records between the log's end and a page.
+// lacksTrimmed reports whether the source may have trimmed records between the log's end and a page. After an iterator's first
+// page, the source itself reports a skip. For a first page, the cases use the best evidence available: offsets, then sequence
+// numbers, and times only if the shard has no last copied record.
 func (s *shard) lacksTrimmed(page source.Page, isFirstPage bool) bool {
 	switch t := page.Trim; {
 	case !isFirstPage: // the iterator has passed the continuity check

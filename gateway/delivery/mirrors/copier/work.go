@@ -11,7 +11,9 @@ import (
 	"shardstream/stream"
 )
 
-// A current position does not prove that a failover continues where the source was. This file finds the differences.
+// A standby with its counterpart's current position can still have other work left than that counterpart. The counterpart may
+// have finished records out of order, be ahead in a child of an unfinished shard, still need records from before the mirror's
+// start time, or be paused. This file finds those differences, which the failover drill reports.
 
 // startCheckTimeout limits the calls to the source that one comparison, or one scan of a table, makes for a startCheck.
 const startCheckTimeout = 3 * time.Second

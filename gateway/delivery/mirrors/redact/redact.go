@@ -1,7 +1,8 @@
-// Package redact decides what a restricted caller sees of a mirror's status.
+// Package redact decides what a restricted caller sees of a mirror's status. A restricted caller may describe the mirror, but
+// must not learn about the rest of the cluster.
 //
-// An error from the brokers can name nodes, or the streams of other tenants. So the text of an error is redacted
-// unless it is marked as public, and a forgotten mark only hides too much.
+// An error from the brokers can name nodes, or the streams of other tenants. So the text of an error is redacted unless it is
+// marked as public, and a forgotten mark only hides too much.
 package redact
 
 import (
@@ -84,6 +85,7 @@ func redactError(e *pb.MirrorError) {
 }
 
 // publicTextFromOlderGateway redacts an error that a gateway of 1.1.0 has saved, which has no public text.
+// In such a text, only the part after inCluster counts as coming from the brokers.
 func publicTextFromOlderGateway(text string) string {
 	if step, _, found := strings.Cut(text, inCluster); found {
 		return step + inCluster + placeholder

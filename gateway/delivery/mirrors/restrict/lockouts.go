@@ -11,8 +11,9 @@ import (
 	"shardstream/metadata"
 )
 
-// A lockout is a Deny that keeps the whole account from using a resource, or whose condition gateways can't evaluate.
-// Lockouts also finds the Denies that refuse a use only to some callers, if the asking caller is one of them.
+// A lockout is a Deny that keeps the whole account from using a resource, or whose condition gateways can't evaluate. A mirror
+// copies such a Deny like any other, so the operator must learn of it before the mirror is promoted. The function Lockouts also
+// reports a Deny that affects only some callers, if the asking caller is one of them.
 
 // These name the uses of a resource in a mirrorcheck.Lockout.
 const usePuts, useReads, usePromotion = "puts", "reads", "the promotion"
@@ -38,7 +39,8 @@ var uses = []use{
 
 // evaluator finds the lockouts in the policy of one resource.
 type evaluator struct {
-	set    definition.Set
+	set definition.Set
+	// holder is the resource that has the policy. set has all resources of its stream.
 	holder definition.Resource
 	asker  policy.Request // the caller, the connection and the time; it has no Principal if there is no caller
 }
@@ -61,7 +63,8 @@ const (
 
 // Removal has the changes after which no Deny keeps the whole account from using a resource.
 type Removal struct {
-	// History also has what is left of the source's statements, so that it ends if the mirror follows its source again.
+	// History also counts the remainder of each changed statement of the source as coming from the source. If the mirror follows
+	// its source again, Follow then removes that remainder, which the source does not have.
 	History  History
 	Policies []definition.Resource // resources of the mirror, with their new policies
 	Removed  []mirrorcheck.Lockout
@@ -70,13 +73,15 @@ type Removal struct {
 // PlanRemoval removes from each Deny the parts that refuse a use to the whole account. All other parts and statements stay.
 func PlanRemoval(set definition.Set, asker policy.Request, history History, scope Scope) Removal {
 	plan := Removal{History: maps.Clone(history)}
-	// The rest of a statement must not lock out the consumers that the stream gets later.
+	// The rest of a statement must not lock out the consumers that the stream gets later. Two made-up consumers stand for those.
+	// Their id is one that only a wildcard matches.
 	future := set
 	future.Resources = append(slices.Clone(set.Resources),
 		definition.Resource{Kind: definition.KindFanOut, ID: "\x00"}, definition.Resource{Kind: metadata.KindQueue, ID: "\x00"})
 	for _, r := range set.Resources {
 		statements, origin := definition.Statements(r.Policy), history[r.Title()]
 		var removed []mirrorcheck.Lockout
+		// Go backward, because replacing a statement shifts the positions of those after it.
 		for _, l := range slices.Backward(evaluator{set, r, asker}.lockouts(r.Policy)) {
 			s := statements[l.Statement-1]
 			isFromSource := contains(origin.Denies, digest(s))

@@ -1,5 +1,14 @@
 // Package restrict computes how a mirror must change to have the access restrictions of its source. It does no I/O.
 //
+// A mirror is a read-only stream that copies a stream at another site, its source. The package uses these terms:
+//   - A resource is the stream or one of its consumers. Its counterpart is the resource of the same kind and name at the other
+//     site.
+//   - A Deny is a policy statement that refuses access. A grant is what an Allow gives to one principal for one action.
+//   - The history records which Denies, grants and fan-out consumers came from the source. All others belong to the mirror's
+//     operator, and stay.
+//   - A promotion turns a mirror into an ordinary stream. In a later failback, a mirror of the promoted stream replaces the
+//     original stream, and takes over its consumers and policies.
+//
 // A plan never grants access. It adds the source's Denies, and takes away the grants and the fan-out consumers that the source
 // has had and no longer has. The only Deny that it removes is one that the source has had.
 //
@@ -20,8 +29,8 @@ import (
 // Source has the resources of a mirror's source, with their policies.
 type Source struct {
 	definition.Set
-	// IsComplete means that Set comes from a Shardstream inventory. Otherwise it has no queues, and the mirror's fan-out
-	// consumers can't be copies.
+	// IsComplete means that Set comes from a Shardstream source's inventory, which lists all consumers. Otherwise Set comes from
+	// the Kinesis API. It then has no queues, and no fan-out consumer of the mirror gets marked as a copy.
 	IsComplete bool
 }
 
@@ -37,7 +46,7 @@ type Origin struct {
 
 // Plan has the changes that a mirror needs.
 type Plan struct {
-	// History holds before and after the changes, so the caller stores it first, and can repeat an interrupted plan.
+	// History is valid both before and after the changes. So the caller stores it first, and can repeat an interrupted plan.
 	History    History
 	Policies   []definition.Resource // resources of the mirror, with their new policies
 	Deregister []definition.Resource
@@ -47,23 +56,26 @@ type Plan struct {
 
 // Follow returns the plan for a mirror.
 func Follow(source Source, local definition.Set, history History) Plan {
-	// A mirror that stands in for its source may have grants that the source revoked before the history began.
+	// A mirror that is meant to take its source's place may have grants that the source revoked before the history began. So its
+	// first plan removes every grant that the source lacks.
 	distrustsGrants := history == nil && (local.CoversRole || local.HasReplaced)
 	names, toSource := newTranslator(source.Set, local), newTranslator(local, source.Set)
 	plan := Plan{History: History{}}
 	for _, r := range local.Resources {
 		before := history[r.Title()]
 		counterpart, found := source.Find(r.Kind, r.Name)
-		if history == nil && local.HasReplaced { // if one site had a Deny from the other, both have had it
+		// After a failback, the history starts with the Denies that either site had copied from the other. So a Deny that was
+		// lifted between the promotion and the failback ends here too.
+		if history == nil && local.HasReplaced {
 			before.Denies = sorted(slices.Concat(r.FormerDenies, formerlyCopied(r, counterpart, toSource)))
 		}
 		switch {
 		case !r.CanHavePolicy():
 			continue
-		case r.IsDelivery() && !source.IsComplete:
+		case r.IsDelivery() && !source.IsComplete: // the source can't show this kind, so its absence proves nothing
 			plan.History.note(r, before)
 			continue
-		case before.IsCopy && !found:
+		case before.IsCopy && !found: // the source has deregistered the consumer
 			plan.History.note(r, before)
 			plan.Deregister = append(plan.Deregister, r)
 			continue
@@ -102,8 +114,9 @@ func AfterReplacement(source Source, stream definition.Set) definition.Set {
 	return stream
 }
 
-// formerlyCopied returns the digests of a resource's Denies that its counterpart had while that was the copy. The counterpart's
-// digests are those of translated statements, because a consumer's ARN differs between the sites.
+// formerlyCopied returns the digests of those Denies of r that the other site had copied while it was the mirror, before its
+// promotion. That site has recorded the digests of its own, translated statements, and a consumer's ARN differs between the
+// sites. So each statement is translated before the comparison.
 func formerlyCopied(r, counterpart definition.Resource, toSource translator) (denies []string) {
 	for _, s := range definition.Statements(r.Policy) {
 		text, _ := toSource.translate(definition.EncodePolicy([]definition.Statement{s}))
@@ -124,6 +137,7 @@ func checkReadable(local definition.Set, r definition.Resource, text string) err
 	return nil
 }
 
+// note records the origin of a resource, unless nothing of the resource comes from the source.
 func (h History) note(r definition.Resource, o Origin) {
 	if o.IsCopy || len(o.Grants)+len(o.Denies) > 0 {
 		h[r.Title()] = o
@@ -136,7 +150,11 @@ type caution struct {
 	keepsDenies     bool // an omitted statement may have replaced a Deny that seems to be lifted
 }
 
-// merge returns a local policy with the restrictions of the source's policy. It keeps the text if nothing changes.
+// merge returns a local policy with the restrictions of the source's policy. It keeps the text if nothing changes. source must be
+// translated already. before and after are the resource's entry in the history.
+//
+// after has all of the source's grants and Denies, and also those that this merge removes. If the caller stores after and then
+// fails to store the text, the next merge therefore removes them again.
 func merge(source, local string, before Origin, c caution) (text string, after Origin, _ error) {
 	if _, err := policy.Parse(local); local != "" && err != nil { // gateways deny everything for such a policy
 		return local, before, nil
@@ -164,12 +182,12 @@ func merge(source, local string, before Origin, c caution) (text string, after O
 		switch id := digest(s); {
 		case !isDeny(s):
 			merged = append(merged, withoutParts(s, func(grant definition.Statement) bool { return revoked[digest(grant)] })...)
-		case contains(sourceDenies, id), !contains(before.Denies, id):
+		case contains(sourceDenies, id), !contains(before.Denies, id): // the source still has it, or it is the operator's own
 			merged = append(merged, s)
 		case c.keepsDenies:
 			merged, after.Denies = append(merged, s), append(after.Denies, id)
 		default:
-			hasChanged, after.Denies = true, append(after.Denies, id)
+			hasChanged, after.Denies = true, append(after.Denies, id) // the source has lifted the Deny
 		}
 	}
 	for _, s := range definition.Statements(source) {
@@ -207,6 +225,7 @@ func split(text string) (denies, grants []string, _ error) {
 	return sorted(denies), sorted(grants), nil
 }
 
+// digest identifies a statement in a History. Histories are stored, so the algorithm and the length must not change.
 func digest(s definition.Statement) string {
 	sum := sha256.Sum256([]byte(definition.CanonicalStatement(s)))
 	return base64.RawStdEncoding.EncodeToString(sum[:12])

@@ -28,6 +28,8 @@ type arnPair struct{ source, local string }
 func newTranslator(source, local definition.Set) translator {
 	var t translator
 	replacements := []string{source.Account, local.Account}
+	// In the policy's JSON, a stream's name ends at a quote, or at the slash of a consumer's ARN. Matching that end leaves other
+	// streams alone whose names only begin with the source's name.
 	for _, end := range []string{`"`, "/"} {
 		replacements = append(replacements, ":stream/"+source.Stream+end, ":stream/"+local.Stream+end)
 	}
@@ -82,8 +84,9 @@ func (t translator) translate(text string) (_ string, omitted error) {
 	return definition.EncodePolicy(enforceable), omitted
 }
 
-// adapt makes a statement match the counterpart of each resource that its original matches. It fails for a Deny that the mirror
-// can't enforce.
+// adapt changes the translated statement s, so that it matches the counterpart of each resource that original matches. It fails
+// for a Deny that the mirror can't enforce: one that this cluster can't parse, or one whose NotResource matches only the mirror's
+// name. Adding an ARN can widen a list of patterns, but nothing can narrow it.
 func (t translator) adapt(s, original definition.Statement) error {
 	for _, arn := range t.arns {
 		// A pattern such as stream/prod-* may match only one of the two names.

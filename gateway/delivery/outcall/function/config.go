@@ -67,6 +67,8 @@ func New(c Config) (*Function, error) {
 	case "", "invoke":
 		e := c.invoke()
 		f.Invoke, f.Timeout = e.call, e.timeout
+		// The emulator crashes if two calls overlap. A function with the emulator's name and no explicit settings therefore gets
+		// one call at a time, until a response shows that the server is not the emulator.
 		hasDefaults := c.Protocol == "" && c.Concurrency == 0
 		if c.Name == emulatorName && hasDefaults {
 			f.mayBeEmulator = e.watchForEmulator()

@@ -15,7 +15,8 @@ import (
 
 const handshakeTimeout = 10 * time.Second
 
-// All functions share the connections, so a changed roles file leaves none behind.
+// All functions share these transports, so reloading the functions' configuration leaks no connections. unpooled opens a new
+// connection for each call.
 var pooled, unpooled = newTransport(true), newTransport(false)
 
 func newTransport(keepAlive bool) *http.Transport {
@@ -67,7 +68,8 @@ func (c *eventConn) Write(p []byte) (int, error) {
 	return c.socket.WriteThrough(c.Conn, p)
 }
 
-// Close interrupts a write. TLS does not know that the socket is still sending its records, and would wait to send its alert.
+// Close closes the connection, and interrupts a running Write. During a Write, it closes the socket below TLS. TLS does not know
+// that the buffered socket is still sending its records, so its own Close would wait to send the closing alert.
 func (c *eventConn) Close() error {
 	if c.isWriting.Load() {
 		return c.socket.Close()
@@ -75,11 +77,11 @@ func (c *eventConn) Close() error {
 	return c.Conn.Close()
 }
 
-// ReadFrom sends the rest of a request's body, whose own WriteTo needs no copy. net/http hides that method in a LimitedReader,
-// with the body's length as the limit.
+// ReadFrom sends the rest of a request's body. The body is a bytes.Reader, whose WriteTo needs no copy. net/http hides that
+// method by wrapping the body in a LimitedReader. Removing the wrapper is safe, because its limit is the body's length.
 func (c *eventConn) ReadFrom(body io.Reader) (int64, error) {
 	if limited, ok := body.(*io.LimitedReader); ok {
 		body = limited.R
 	}
-	return io.Copy(struct{ io.Writer }{c}, body)
+	return io.Copy(struct{ io.Writer }{c}, body) // the struct keeps io.Copy from calling this method again
 }

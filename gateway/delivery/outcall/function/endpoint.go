@@ -18,6 +18,7 @@ import (
 	"shardstream/gateway/delivery/outcall"
 )
 
+// maxAnswer is Lambda's limit on the size of a function's response, in bytes.
 const maxAnswer = 6 << 20
 
 // endpoint is a URL at which a function takes events. Its fields hold what differs between the protocols.
@@ -51,10 +52,13 @@ func (e *endpoint) call(parent context.Context, c Call) Result {
 		if err = x.run(transport, request); err == nil {
 			return e.judge(x.answer)
 		}
+		// Retry only if a reused connection has failed before any response, and there is time left.
 		if !x.reused.Load() || x.status != 0 || ctx.Err() != nil {
 			break
 		}
 	}
+	// No complete response has arrived. A Result without an Outcome is NotReached. ETIMEDOUT and EHOSTUNREACH mean that the link
+	// is cut (see dial), which is not the function's fault even if the request was sent.
 	var r Result
 	switch {
 	case parent.Err() != nil:
@@ -66,7 +70,7 @@ func (e *endpoint) call(parent context.Context, c Call) Result {
 	default:
 		r = Result{Outcome: e.broken, Problem: "the function's server gave no complete response", Quote: outcall.Explain(err)}
 	}
-	// Lambda reports a timeout or a crash in this way.
+	// Fill in the fields with which Lambda itself reports a function's timeout or crash.
 	r.Status = http.StatusOK
 	r.Version = "$LATEST"
 	r.FunctionError = unhandled

@@ -19,11 +19,12 @@ import (
 	"shardstream/internal/wait"
 )
 
-// This file has the protocol kinesis, which puts the records into a stream elsewhere.
+// This file has the protocol kinesis, which puts the records into a stream elsewhere. An aggregate is a record in which the KPL
+// has combined several user records, its parts.
 //
-// PutRecords can fail for any of its records. So a request has at most one record of each key, and the
-// next record of that key waits for the answer. An abandoned request can still be stored much later,
-// but it can only add a copy: the first copies of a key's records are in order (E4).
+// Records with the same partition key must keep their order (E4), but PutRecords can fail for any of its records. So a request
+// has at most one record of each key, and the next record of that key waits for the response. The destination can still store a
+// request long after the gateway has given up on it. That only adds duplicates: the first copies of a key's records are in order.
 
 const (
 	maxPutRecords = 500
@@ -37,7 +38,8 @@ const (
 	firstPause, longestPause = 50 * time.Millisecond, time.Second
 )
 
-// distant has patient connections, because a link between two sites can stall for seconds.
+// distant is the transport for forwarding. Unlike the connections of dial, its connections are not closed when the link stalls
+// for some seconds, which a link between two sites can do.
 var distant = outcall.NewTransport(dns.Dialer(10*time.Second), true)
 
 type forwarder struct {
@@ -64,7 +66,9 @@ type part struct {
 
 func (p *part) size() int { return len(p.PartitionKey) + len(p.Data) }
 
-// parts unpacks aggregates, because the KCL drops their parts in a shard that does not cover the parts' keys.
+// parts yields the entries to put. It deaggregates, because the destination's shards can have other key ranges, and the KCL drops
+// the parts of an aggregate whose keys lie outside their shard's range. An aggregate with a key that PutRecords would refuse
+// stays whole. A record without a key gets its sequence number as the key, and needs no order.
 func (f *forwarder) parts(records []Record) iter.Seq[*part] {
 	return func(yield func(*part) bool) {
 		for i, r := range records {
@@ -163,6 +167,8 @@ func (f *forwarder) put(ctx context.Context, deadline time.Time, parts []*part) 
 	}
 	if code, _ := a.apiError(); a.status != http.StatusOK {
 		isRefused := code == "ValidationException" || code == "InvalidArgumentException" || a.status == http.StatusRequestEntityTooLarge
+		// An oversized record is alone in its request (see choose), so the refusal is about that record, and counts as a failed
+		// attempt. Any other refusal is the destination's problem, and does not count.
 		if isRefused && parts[0].size() > maxPutBytes {
 			r = a.failure(unhandled)
 			r.Problem = fmt.Sprintf("the destination refuses a record of %d bytes", len(parts[0].Data))
@@ -186,7 +192,8 @@ func (f *forwarder) put(ctx context.Context, deadline time.Time, parts []*part) 
 	return r, true
 }
 
-// send repeats a request as the SDKs do, so that a Shardstream cluster stores its records once (I22).
+// send makes one PutRecords, and retries it after a network error or a server error. Like an SDK, it keeps the invocation id and
+// the body, by which a Shardstream destination deduplicates the retry (I22).
 func (f *forwarder) send(ctx context.Context, parts []*part) (answer, error) {
 	body, _ := json.Marshal(map[string]any{"StreamName": f.stream, "Records": parts}) // strings and bytes always encode
 	id := uuid.New().String()

@@ -1,5 +1,13 @@
-// Package function calls the functions that the operator has named for event source mappings. It follows
-// no redirect, and takes no address from a request (E8).
+// Package function calls the functions that the operator has named for event source mappings. A mapping reads a stream, and
+// passes each batch of records to a function as an event. A function is a URL with one of the protocols in protocols.go, or
+// another stream to which the records are forwarded (forward.go).
+//
+// Two rules hold for all protocols:
+//   - A call follows no redirect, and no API request can supply an address (E8).
+//   - A call that has not reached the function never counts as an attempt (E5). A mapping can give up on a batch after some
+//     attempts, and an outage of the network or of a server must not cause that.
+//
+// A failure record is what a mapping sends to its failure destination about a batch that it has given up on.
 package function
 
 import (
@@ -18,8 +26,8 @@ type Function struct {
 	Role        string // the ARN of the role that has the function
 	Concurrency int    // how many calls one gateway makes at a time; at least 1
 	Timeout     time.Duration
-	// Forwards means that calls need Call.Records instead of Call.Event. Such a function has no windows,
-	// and takes records of any size.
+	// Forwards means that calls need Call.Records instead of Call.Event. Such a function supports no tumbling windows, and takes
+	// records of any size.
 	Forwards bool
 	// Invoke makes one call. It ends with ctx, or after the function's timeout. If the function forwards,
 	// each stored record restarts the timeout.

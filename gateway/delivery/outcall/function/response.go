@@ -21,7 +21,8 @@ type answer struct {
 	body   []byte // has more than maxAnswer bytes if it is incomplete
 }
 
-// A failure record goes to another stream, so it takes only the values that Lambda has for two headers (I31).
+// These match the values that Lambda has for X-Amz-Executed-Version and X-Amz-Function-Error. Both headers go into a failure
+// record, which has other readers than the stream. So any other text, which could quote a record, is dropped (I31).
 var versions, errorKinds = regexp.MustCompile(`^(\d{1,9}|\$LATEST\.PUBLISHED)$`), regexp.MustCompile(`^(Handled|Unhandled)$`)
 
 func (a answer) version() string {

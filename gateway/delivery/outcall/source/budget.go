@@ -15,7 +15,8 @@ import (
 // account, so all users of a role in a gateway share one budget.
 
 const (
-	// An account at AWS may make 20 descriptions and 5 listings of streams a second.
+	// An account at AWS may make 20 descriptions and 5 listings of streams a second. The budget stays below each quota, because
+	// the account's other clients need it too.
 	describesPerSecond, streamListsPerSecond = 4, 1
 	// It may make 5 calls of GetResourcePolicy a second.
 	policiesPerSecond = 3

@@ -1,6 +1,9 @@
-// Package source reads the stream and the lease tables that a mirror follows, through the public APIs of Kinesis
-// and DynamoDB. It has no call that changes anything, follows no redirect, and takes no address from a request (M9).
-// Its errors name nothing in this cluster, so a restricted caller may see them in a mirror's status (I31).
+// Package source reads the stream and the lease tables that a mirror follows, through the public APIs of Kinesis and DynamoDB. A
+// mirror is a read-only stream that copies a stream at AWS or in another Shardstream cluster, its source. The role is the entry
+// in the operator's delivery roles file that has the source's endpoint, region and credentials.
+//
+// The package has no call that changes anything, follows no redirect, and takes no address from a request (M9). Its errors name
+// nothing in this cluster, so a restricted caller may see them in a mirror's status (I31).
 package source
 
 import (
@@ -165,6 +168,7 @@ func (s *Server) callOnce(ctx context.Context, r request, parse func(body []byte
 	return parse(body)
 }
 
+// misfit returns the error for a successful response that lacks the form of the operation's output.
 func (r request) misfit() error {
 	return &Error{Text: "the source's response is not that of " + r.op + ": check the role's endpoint"}
 }
@@ -198,6 +202,9 @@ func (s *Server) newRequest(ctx context.Context, r request) (*http.Request, erro
 	return sent, outcall.Sign(sent, in, s.Keys, r.service, s.Region)
 }
 
+// exchange sends a request, and returns the response with its body, of which it reads at most MaxResponse bytes. The caller
+// passes the body to transport.PutBuffer. Before it reads a body above freeAnswer, exchange reserves the body's size, or
+// MaxResponse if the size is unknown.
 func (s *Server) exchange(ctx context.Context, r request) (*http.Response, []byte, error) {
 	sent, err := s.newRequest(ctx, r)
 	if err != nil {
@@ -211,7 +218,7 @@ func (s *Server) exchange(ctx context.Context, r request) (*http.Response, []byt
 	defer response.Body.Close()
 	size := min(response.ContentLength, MaxResponse)
 	var head []byte
-	if size < 0 { // only a large answer of unknown size needs a reservation
+	if size < 0 { // the size is unknown: read the beginning to see whether the body is small
 		if head, err = io.ReadAll(io.LimitReader(response.Body, freeAnswer)); len(head) < freeAnswer {
 			return response, head, err
 		}

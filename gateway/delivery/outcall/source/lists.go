@@ -7,7 +7,7 @@ import (
 	"shardstream/admin/mirrorcheck"
 )
 
-// maxListPages ends a listing that never does.
+// maxListPages bounds a listing, in case a faulty server never stops returning tokens.
 const maxListPages = 1000
 
 // StreamNames lists the server's streams.
@@ -24,7 +24,7 @@ func (s *Server) StreamNames(ctx context.Context) (names []string, _ error) {
 		}
 		names = append(names, out.StreamNames...)
 		switch {
-		case out.StreamNames == nil: // it would pass for an empty account
+		case out.StreamNames == nil: // a response without the field must not count as an empty account
 			return nil, r.misfit()
 		case !out.HasMoreStreams:
 			return names, nil
@@ -71,7 +71,7 @@ func (s *Stream) listConsumers(ctx context.Context, arn string) (consumers []lis
 		if err := s.call(ctx, r, &out); err != nil {
 			return nil, err
 		}
-		if out.Consumers == nil { // it would pass for an empty list
+		if out.Consumers == nil { // a response without the field must not count as an empty list
 			return nil, r.misfit()
 		}
 		for _, c := range out.Consumers {

@@ -11,9 +11,10 @@ import (
 	"shardstream/stream"
 )
 
+// probeWidth is how many shards Probe reads at a time.
 const probeWidth = 16
 
-// Probe returns an error unless each open shard can be read at its end.
+// Probe returns an error unless each open shard can be read at its end. A throttled read does not count as a failure.
 func (s *Stream) Probe(ctx context.Context) error {
 	shards, err := s.Shards(ctx)
 	if err != nil {
@@ -35,6 +36,8 @@ func (s *Stream) probeShard(ctx context.Context, shard uint32) error {
 	if err := s.call(ctx, s.request("GetShardIterator", in), &out); err != nil {
 		return err
 	}
+	// Records calls the function only before it downloads a large response, which must contain a record. That is proof enough, so
+	// the function's error cancels the download.
 	var hasRecord bool
 	_, err := s.Records(ctx, out.ShardIterator, 1, func(context.Context, int64) error {
 		hasRecord = true

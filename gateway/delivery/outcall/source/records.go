@@ -37,8 +37,8 @@ func (s *Stream) Records(ctx context.Context, iterator string, limit int, reserv
 	return s.read(ctx, iterator, limit, reserve, trimsCached)
 }
 
-// RecordsWithLatestTrim is like Records, but the page also reports a trim that is too new for the source gateway's metadata cache.
-// Records guarantees that only if the iterator has skipped records.
+// RecordsWithLatestTrim is like Records, but Page.Trim comes from the source's latest metadata. With Records, it can come from
+// the cache of the source's gateway, and so miss a recent trim, unless the read has skipped trimmed records.
 func (s *Stream) RecordsWithLatestTrim(ctx context.Context, iterator string, limit int, reserve Reserve) (Page, error) {
 	return s.read(ctx, iterator, limit, reserve, kinesis.TrimsLatest)
 }
@@ -78,12 +78,13 @@ func parsePage(r request, body []byte) (p Page, err error) {
 			}
 		}
 	}
-	// An answer without an iterator, such as {} from a proxy, must not pass for the shard's end (M4), or one without
-	// MillisBehindLatest for its newest record.
+	// A response without an iterator means the shard's end (M4), so {} from a proxy must fail: Records has to be there. A
+	// response with an iterator needs MillisBehindLatest, or the mirror would seem to have reached the newest record.
 	lacksLag := p.Next != "" && p.BehindMs < 0
 	if !jsonscan.IsArray(records) || lacksLag || !jsonscan.Valid(body) {
 		return Page{}, r.misfit()
 	}
+	// The keys and the decoded data of all records share one buffer. They can't point into body, which returns to a pool.
 	space := make([]byte, 0, len(records)/4*3)
 	for object := range jsonscan.Elements(records) {
 		var record Record
@@ -106,7 +107,7 @@ func parsePage(r request, body []byte) (p Page, err error) {
 				data = textOf(value)
 			}
 		}
-		if !isExact || record.Number.Behind {
+		if !isExact || record.Number.Behind { // a mirror keeps the numbers, so each must be that of a record
 			return Page{}, errLayout
 		}
 		from, to := len(space), len(space)+len(record.Key)

@@ -35,6 +35,7 @@ func HidesRestrictions(err error) bool {
 // Restrictions returns the policies of the stream, and of the consumers that the mirror has too. It prefers a Shardstream
 // source's inventory, which takes one call and also has the queues.
 func (s *Stream) Restrictions(ctx context.Context, described Summary, local definition.Set) (restrict.Source, error) {
+	// If the inventory is unavailable or describes another stream, the Kinesis API decides. For "new", see Stream.request.
 	if described.IsShardstream {
 		inventory, err := s.inventory(ctx, "?only=definitions")
 		if err == nil && inventory.Definitions != nil && inventory.CheckSourceOf(cmp.Or(s.MirrorID, "new"), described.CreatedMs) == nil {
@@ -45,8 +46,9 @@ func (s *Stream) Restrictions(ctx context.Context, described Summary, local defi
 	return restrict.Source{Set: set}, s.classifyRefusal(ctx, err)
 }
 
-// classifyRefusal marks an error that no retry would fix as one that hides the restrictions. It first confirms that the source
-// still works, because a deleted stream, an expired key or the proxy of a lost site must not end the reads of a mirror.
+// classifyRefusal returns err, and marks it for HidesRestrictions if no retry would fix it. The mark makes the mirror withhold
+// its records. So classifyRefusal first confirms that the source still works, because a deleted stream, an expired key or the
+// proxy of a lost site must not end the reads of a mirror.
 func (s *Stream) classifyRefusal(ctx context.Context, err error) error {
 	e, ok := errors.AsType[*Error](err)
 	if !ok || e.transient || e.Throttled || e.code == codeInUse || HidesRestrictions(err) {

@@ -44,9 +44,12 @@ func (s *Server) Open(address string) (*Stream, error) {
 	}
 }
 
+// request returns a call of Kinesis, and adds the stream's ARN or name to in. GetRecords has no field for a name. A mirror that
+// does not exist yet sends "new" as its id, because a Shardstream source reports kinesis.SourceFacts only to a caller that sends
+// an id.
 func (s *Stream) request(op string, in map[string]any) request {
 	switch {
-	case in["NextToken"] != nil: // it excludes the name
+	case in["NextToken"] != nil: // the API refuses a token together with a name
 	case s.arn != "":
 		in["StreamARN"] = s.arn
 	case op != "GetRecords":
@@ -132,7 +135,7 @@ func Find(shards []Shard, number uint32) Shard {
 	return Shard{}
 }
 
-// maxShards ends a listing that never does.
+// maxShards bounds a listing, in case a faulty server never stops returning tokens.
 const maxShards = 1 << 20
 
 var errLayout = redact.Public(errors.New("the source's sequence numbers or shard ids have another layout than those of AWS, so a mirror can't keep them"))

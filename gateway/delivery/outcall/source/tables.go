@@ -56,7 +56,7 @@ func (s *Server) Items(ctx context.Context, table string) (items []*pb.Item, _ e
 		if err := s.call(ctx, r, &out); err != nil {
 			return nil, err
 		}
-		if out.Items == nil { // it would pass for an empty table
+		if out.Items == nil { // a response without the field must not count as an empty table
 			return nil, r.misfit()
 		}
 		for _, item := range out.Items {
@@ -66,8 +66,9 @@ func (s *Server) Items(ctx context.Context, table string) (items []*pb.Item, _ e
 			}
 			items, size = append(items, put.GetWrite().GetWrites()[0].Item), size+len(item)
 		}
+		// Each page counts 1 KiB extra, so that an endless series of empty pages reaches maxTableBytes too.
 		in["ExclusiveStartKey"], size = out.LastEvaluatedKey, size+1024
-		switch { // even empty pages reach the limit
+		switch {
 		case len(items) > leasestore.DefaultLimits.TableItems || size > maxTableBytes:
 			return nil, redact.Public(fmt.Errorf("the table is too large for a lease table: it has more than %d items or %d MiB",
 				leasestore.DefaultLimits.TableItems, maxTableBytes>>20))

@@ -155,10 +155,10 @@ func (r *jsonReader) escaped(start int) ([]byte, bool) {
 
 // blob reads base64 text. It does not check the characters; Blob.AppendTo does.
 //
-// Some clients escape "/". To save time, blob searches for escapes only in the first blob of a body
-// and in short blobs. After the first escape, it searches every blob. If it misses an escape,
-// AppendTo fails because of the backslash. This also covers text that blob cut off at an escaped
-// quote.
+// Some clients write "/" as "\/", but most never escape, and searching all data for backslashes takes time. So blob searches only
+// the first blob of a body and short blobs. Once it has found an escape, it searches every blob. A missed escape is harmless:
+// AppendTo fails at the backslash, and the caller falls back to Decode. The same happens if blob has taken an escaped quote for
+// the end of the text.
 func (r *jsonReader) blob() (Blob, bool) {
 	if r.peek() != '"' {
 		return Blob{}, false
@@ -271,7 +271,7 @@ const limit = 1 << 63
 func floorDecimal(negative bool, whole, fraction []byte, exponent int) (floor int64, nonzero bool) {
 	point := len(whole) + exponent // digits before the point
 	var n uint64
-	rest := false
+	rest := false // a digit after the point is not zero
 	digits := 0
 	for _, part := range [...][]byte{whole, fraction} {
 		for _, c := range part {
@@ -283,6 +283,7 @@ func floorDecimal(negative bool, whole, fraction []byte, exponent int) (floor in
 			digits++
 		}
 	}
+	// Append the zeros that the exponent adds. Stopping at 0 and at the limit keeps a huge exponent cheap.
 	for ; digits < point && n != 0 && n < limit; digits++ {
 		n = saturate(n, '0')
 	}

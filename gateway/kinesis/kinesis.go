@@ -8,6 +8,9 @@
 // nothing per record. PutScan, the fast decoder, accepts only bodies that Decode and
 // ValidateKeyless accept too, and returns the same values. All other bodies go to Decode and
 // Validate, so each error text has one source.
+//
+// As in AWS's service model, a member is a field of a structure. The headers and fields with Shardstream in their names are
+// extensions of the API.
 package kinesis
 
 import (
@@ -21,7 +24,7 @@ type Op string
 // AssociateStreamsWithQueue is an action without an operation. CreateQueue needs it on the stream.
 const AssociateStreamsWithQueue Op = "AssociateStreamsWithQueue"
 
-// AssociateStreamsWithChannel is the same for CreateChannel.
+// AssociateStreamsWithChannel is an action without an operation. CreateChannel needs it on the stream.
 const AssociateStreamsWithChannel Op = "AssociateStreamsWithChannel"
 
 // IsDelivery reports whether op is one of the seven record operations of queues.

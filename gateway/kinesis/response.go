@@ -186,8 +186,8 @@ func AppendSubscribeEvent(dst []byte, e *SubscribeEvent) []byte {
 	return append(e.appendJSON(append(dst, `"Records":`...)), '}')
 }
 
-// SplitSubscribeEvent returns the payload of an event with exactly one record, in three parts. The caller must encode the
-// record's data in base64.
+// SplitSubscribeEvent returns the payload of an event with exactly one record, in three parts: the JSON before the record's data,
+// the data itself, and the JSON after it. The caller must encode the data in base64.
 func SplitSubscribeEvent(e SubscribeEvent) (before, data, after []byte) {
 	e.records(func(_ stream.Offset, _ stream.Batch, r stream.Record) { data = r.Data })
 	e.omitData = true
@@ -238,7 +238,8 @@ func (a *RecordRun) size() (count, size int) {
 // recordOverhead is the approximate size in bytes of a record in an answer, without its data and key.
 const recordOverhead = 200
 
-// jsonDataField precedes a record's data, and any text of its producer.
+// jsonDataField precedes a record's data. In a record's JSON it comes before any text that the producer has chosen, so
+// SplitSubscribeEvent can search for its first occurrence.
 const jsonDataField = `,"Data":"`
 
 func (a *RecordRun) appendJSON(dst []byte) []byte {

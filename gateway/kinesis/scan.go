@@ -10,6 +10,7 @@ import (
 )
 
 const (
+	// These four repeat constraints of the generated shapes, and must not be looser than those.
 	maxEntries  = 500
 	maxData     = 10 << 20 // bytes
 	maxKeyChars = 256
@@ -77,7 +78,8 @@ func (b Blob) IsAggregate() bool {
 	if !b.text {
 		return bytes.HasPrefix(b.raw, []byte(AggregateMagic))
 	}
-	// The sixth character has the last two bits of the magic.
+	// The first 30 bits of the magic are "84maw" in base64. Its last two bits, 10, begin the sixth character, which therefore has
+	// a value from 32 (g) to 47 (v).
 	return len(b.raw) > 5 && string(b.raw[:5]) == "84maw" && 'g' <= b.raw[5] && b.raw[5] <= 'v'
 }
 
@@ -228,7 +230,7 @@ func (s *PutScan) member(f field, e *PutEntry) (ok bool) {
 		return len(text) > 0 && (len(text) <= maxKeyChars || utf8.RuneCount(text) <= maxKeyChars)
 	case fieldHash:
 		e.ExplicitHashKey = text
-		return validDecimal(text, 39)
+		return validDecimal(text, 39) // the digits that the API's pattern for a hash key allows
 	case fieldName:
 		if s.lastName == "" || s.lastName != string(text) {
 			if !validName(text) {
@@ -247,7 +249,7 @@ func (s *PutScan) member(f field, e *PutEntry) (ok bool) {
 		}
 		s.StreamARN = s.lastARN
 	case fieldOrdering:
-		if !validDecimal(text, 129) {
+		if !validDecimal(text, 129) { // the digits that the API's pattern for a sequence number allows
 			return false
 		}
 		s.SequenceNumberForOrdering = string(text)

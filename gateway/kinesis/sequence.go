@@ -13,12 +13,17 @@ const (
 	shardDigits    = 12
 )
 
-// sequenceWriter prints the sequence numbers of records, as stream.SequenceNumber.Append
-// does. It is faster if many numbers have the same creation and arrival second.
+// sequenceWriter prints the sequence numbers of records, as stream.SequenceNumber.Append does. It is faster if many numbers have
+// the same creation and arrival second, as those of one response do. It ignores SequenceNumber.Behind, which no record has.
 //
-// It calculates with limbs of 19 decimal digits, least significant first. base is the part of the
-// number that depends on the two seconds. To base, append adds the counter times 2^80, the nibble
-// times 2^144 and the shard's number times 16.
+// A sequence number is an integer of 188 bits (stream.SequenceNumber has the layout), and equals
+//
+//	base + Counter*2^80 + nibble*2^144 + Shard*16
+//
+// The nibble is the low four bits of the shard's number. base has all other fields, and changes only with the two seconds.
+//
+// The writer avoids a conversion from binary by computing that sum in base 10^19, the largest power of ten in a uint64. A digit
+// in that base is a limb. The three limbs, least significant first, give 19, 19 and 18 of the 56 decimal digits.
 type sequenceWriter struct {
 	ready            bool // base is set
 	created, arrival int64
@@ -51,6 +56,7 @@ var nibbles = func() (table [16][3]uint64) {
 	return table
 }()
 
+// prepare sets base to the limbs of the number whose counter and shard are 0.
 func (w *sequenceWriter) prepare(created, arrival int64) {
 	var buf [sequenceDigits]byte
 	digits := stream.SequenceNumber{Created: created, Arrival: arrival}.Append(buf[:0])
@@ -69,6 +75,7 @@ func (w *sequenceWriter) append(dst []byte, n stream.SequenceNumber) []byte {
 	}
 	nibble := &nibbles[n.Shard&0xf]
 
+	// Add up each limb in the 128 bits high and low. Dividing by 10^19 then leaves the limb, and the carry for the next one.
 	high, low := bits.Mul64(n.Counter, counterLow)
 	low, carry := bits.Add64(low, w.base[0], 0)
 	high += carry
@@ -112,6 +119,7 @@ func appendShardDigits(dst []byte, shard uint32) []byte {
 	return dst
 }
 
+// put2, put3, put8 and put16 write n as exactly that many decimal digits, with leading zeros.
 func put2(d []byte, n uint64) {
 	_ = d[1]
 	d[0], d[1] = byte('0'+n/10), byte('0'+n%10)
@@ -127,8 +135,12 @@ func put16(d []byte, n uint64) {
 	put8(d[8:], n%1e8)
 }
 
-// put8 prints eight digits at once. It splits the number into groups of four, two and one
-// digits, which it keeps in parts of one word.
+// put8 prints eight digits at once. It treats one uint64 as several lanes, and splits the number in each lane in three steps:
+// into two lanes of four digits, four lanes of two digits, and eight lanes of one digit. The leading digits go into the lower
+// lanes, which a little-endian store writes first.
+//
+// Multiplications replace the divisions within the lanes: x*10486>>20 is x/100 for x < 10000, and x*103>>10 is x/10 for x < 100.
+// The masks clear the bits that the shifts bring in from the next lane. 0x30 is the character 0.
 func put8(d []byte, n uint64) {
 	fours := n/10000 | n%10000<<32
 	hundreds := fours * 10486 >> 20 & 0x7f_0000_007f

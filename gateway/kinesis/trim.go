@@ -2,8 +2,10 @@ package kinesis
 
 import "fmt"
 
-// A mirror sends TrimsHeader to learn about trims of its source (gateway/delivery/mirrors/DESIGN.md). With the value
-// TrimsLatest, the response to GetRecords must not rely on cached metadata. With TrimsAlways, it has the field Trim even without a trim.
+// A trim deletes a stream's records before some arrival time, ahead of their retention period. A mirror sends TrimsHeader to
+// learn about the trims of its source. With any value, a JSON response to GetRecords then has a Trim if the stream is trimmed.
+// With the value TrimsLatest, that field must not rely on cached metadata. With TrimsAlways, the response has the field even
+// without a trim.
 const TrimsHeader, TrimsLatest, TrimsAlways = "X-Shardstream-Trims", "latest", "always"
 
 // ExplicitHashField is an extra field of a record in a JSON response to GetRecords with TrimsHeader. See payload.Stored.ExplicitHash.
@@ -16,7 +18,8 @@ type Trim struct {
 	Offset   uint64 // of the first record, or of the next iterator if there is none
 	Skipped  bool   // Offset is beyond the request's iterator
 	Mirrored bool   // the counters in the shard's sequence numbers do not follow from offsets
-	// PromotedS is the second of creation in the numbers of a promoted shard's own records, or 0. Their counters follow from offsets.
+	// A promoted shard belongs to a former mirror, and has both copied records and its own. PromotedS is the creation second in
+	// the sequence numbers of its own records, whose counters do follow from offsets. It is 0 for other shards.
 	PromotedS int64
 	Ordinal   uint64 // 1 plus the number of the shard's records before Offset, including expired ones
 	LastCopy  string // the sequence number of the record before Offset, if a trim has ended with that copied record

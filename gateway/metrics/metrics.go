@@ -3,6 +3,9 @@
 //
 // The number of series is bounded: the label "operation" has the API's operations and "none",
 // "code" has the API's error codes, and "stream" has the streams that exist.
+//
+// After NameOnly, only some streams have series with their names. The remaining streams are the "others". They share one set of
+// series with the label "(other)".
 package metrics
 
 import (

@@ -35,7 +35,9 @@ type opCounts struct {
 	ok, throttled, failed           atomic.Int64 // records
 	throttledReads                  atomic.Int64 // calls
 
-	shared *opCounts // if set, it counts each call too, and is exported instead
+	// shared is set if the stream has no series of its own. It belongs to Metrics.others, counts each call too, and is what a
+	// scrape exports. The stream's own counts then serve only Totals.
+	shared *opCounts
 }
 
 // Op returns the counts of an operation on the stream.

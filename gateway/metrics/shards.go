@@ -97,6 +97,7 @@ func (s *Stream) followShards(v *metadata.Stream) {
 				counts = new(shardCounts)
 			}
 			for _, metric := range v.ShardMetrics {
+				// A metric is counted even while it is disabled, but must start at zero when it is enabled.
 				if !slices.Contains(was.enabled, metric) {
 					counts.reset(metric)
 				}

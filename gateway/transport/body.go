@@ -113,9 +113,13 @@ type httpBody struct {
 	*http.ResponseController
 }
 
-// readBody reads the whole body into a pooled buffer. The caller must call
-// releaseBody, even after an error. The error is errBodyTooLarge, errSlowBody,
-// Kind Throttled if no memory is free, or the connection's error.
+// readBody reads the whole body into a pooled buffer. length is the declared length, or -1 if it is unknown. The caller must call
+// releaseBody, even after an error. The error is errBodyTooLarge, errSlowBody, Kind Throttled if no memory is free, or the
+// connection's error.
+//
+// A body of known length starts in a buffer of at most firstRead bytes. If it is larger, it moves to a buffer of its full size
+// once the first one is full. A body of unknown length starts in the smallest buffer, and moves to one of firstRead bytes, and
+// then to one of Config.MaxBody. Each buffer is reserved from Config.Memory, and one above firstRead also from Server.large.
 func (s *Server) readBody(ctx context.Context, r bodyReader, length int64, b *body) error {
 	limit := s.cfg.MaxBody
 	if length > int64(limit) {

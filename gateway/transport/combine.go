@@ -8,18 +8,20 @@ import (
 )
 
 const (
-	// combinedBytes is the size from which collected bytes are written at once, for each event that is on its way. A client
-	// that stops reading thus holds memory only in proportion to its subscriptions.
+	// A connection collects at most combinedBytes for each event that is being written, and then flushes. A client that stops
+	// reading thus holds memory only in proportion to its subscriptions.
 	combinedBytes = 32 << 10
-	// maxCombinedBytes bounds that size. One more TLS record still fits into a buffer of 128 KiB.
+	// maxCombinedBytes bounds the total for all events. It leaves room for one more TLS record in a pooled buffer of 128 KiB.
 	maxCombinedBytes = 110 << 10
 	// maxCombineDelay bounds the wait for an event that can't be written, because its HTTP/2 stream has a full window.
 	maxCombineDelay = time.Millisecond
-	closeTimeout    = 10 * time.Millisecond
+	// closeTimeout is how long Close tries to write the collected bytes.
+	closeTimeout = 10 * time.Millisecond
 )
 
-// A combiningConn turns the events that are ready for a connection into few system calls. While an event is on its way through
-// net/http and TLS, it collects all writes. The last event to finish writes them, so a lone event waits for nothing.
+// A combiningConn saves system calls when many subscriptions share one HTTP/2 connection. It lies below TLS. An EventWriter calls
+// beginEvent before it passes an event to net/http, and endEvent afterwards. While any event is between those calls, the
+// connection collects all writes in a buffer. The last event to end flushes the buffer, so a lone event waits for nothing.
 type combiningConn struct {
 	net.Conn
 	events atomic.Int32 // between beginEvent and endEvent
@@ -45,6 +47,7 @@ func (c *combiningConn) Write(p []byte) (int, error) {
 	events := int(c.events.Load())
 	isLast := events == 0
 	isAlone := isLast && c.pending == nil
+	// Write directly if p is large, or if there is nothing to combine it with. After a failure, flushLocked returns the error.
 	if c.err != nil || len(p) >= combinedBytes || isAlone {
 		if err := c.flushLocked(); err != nil {
 			return 0, err
@@ -104,7 +107,7 @@ func (c *combiningConn) flushLocked() error {
 	PutBuffer(c.pending)
 	c.pending = nil
 	if c.err != nil {
-		c.Conn.Close() // net/http takes the bytes as sent
+		c.Conn.Close() // net/http believes that the bytes were sent, so the connection can't continue
 	}
 	return c.err
 }

@@ -18,12 +18,16 @@ const (
 const (
 	http2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
+	// These are types of HTTP/2 frames.
 	http2Headers      = 1
 	http2Continuation = 9
 )
 
 // meter estimates the memory that net/http allocates for the bytes that it reads. A handler cannot
 // count that memory, because incomplete and invalid requests never reach a handler.
+//
+// The meter takes a connection for HTTP/2 as long as its first bytes match http2Preface, and then follows the frames. For
+// HTTP/1.1, it counts each line outside a body as a header field.
 type meter struct {
 	http1   bool
 	preface int     // how many bytes of http2Preface have arrived
@@ -61,6 +65,9 @@ func (m *meter) cost(b []byte, inBody bool) (cost int) {
 	return cost
 }
 
+// beginFrame returns the cost of the frame whose header is complete. That header has three bytes of payload length, one of type,
+// one of flags, and four of stream id (RFC 9113, section 4.1). net/http reuses its frame buffer, so only the growth of that
+// buffer counts.
 func (m *meter) beginFrame() int {
 	m.have, m.payload = 0, int(m.header[0])<<16|int(m.header[1])<<8|int(m.header[2])
 	size := min(m.payload, maxFrame) // net/http refuses a larger frame

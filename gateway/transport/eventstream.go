@@ -172,7 +172,9 @@ func (w *EventWriter) send(frameSize int, write func() error) bool {
 	}
 	err = cmp.Or(err, w.conn.endEvent())
 	reason := w.stall.stop()
-	// net/http closes an HTTP/2 connection that accepts no bytes for BodyGrace. This write may have begun within that time.
+	// net/http closes an HTTP/2 connection that accepts no bytes for BodyGrace, and the write then fails with an ordinary error.
+	// This write may have begun after the connection stalled. So a failure after half of that time already counts as a client
+	// that was not reading.
 	if reason == nil && err != nil && time.Since(pace.start) > pace.grace/2 {
 		reason = errClosedInStall
 	}

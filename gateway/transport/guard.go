@@ -52,13 +52,13 @@ type peer struct {
 	pending context.Context        // ends when the connection is proven or closed
 	settle  context.CancelFunc
 
-	allowance *rate.Limiter
-	debt      atomic.Int64 // work since the last turn
-	paid      atomic.Int64 // work that a valid signature would refund
-	declared  atomic.Int64 // the total work that the connection's large bodies need
+	allowance *rate.Limiter // turns.known or turns.unknown; pays for the connection's work
+	debt      atomic.Int64  // work since the last turn
+	paid      atomic.Int64  // work that a valid signature would refund
+	declared  atomic.Int64  // the total work that the connection's large bodies need
 
 	// guard.mu protects these fields.
-	arrival int64
+	arrival int64  // guard.arrivals when the connection came, or last counted as new
 	cost    int64  // an estimate of the connection's memory
 	counted string // the owner in guard.authenticated, or ""
 }
@@ -100,8 +100,9 @@ func (p *peer) authenticatedKey() string {
 	return *p.key.Load()
 }
 
-// charge adds to the cost and the work of an unauthenticated connection. cost may be negative. charge returns
-// false if the connection was closed.
+// charge adds to the cost (memory) and the work (CPU time) of an unauthenticated connection. cost may be negative. If the total
+// cost is then too high, charge evicts connections, possibly this one. It returns false if it finds the connection closed
+// already.
 func (p *peer) charge(cost, work int) bool {
 	if !p.isUnauthenticated() {
 		return true
@@ -170,8 +171,9 @@ func (g *guard) evict(limit int64) {
 	}
 }
 
-// markAuthenticated records a valid signature. If the key has used up its share of the connections, the
-// connection stays unauthenticated, but counts as new.
+// markAuthenticated records a valid signature. If the key has used up its share of the connections, the connection stays
+// unauthenticated, so that one key can't fill the server with connections that the guard never evicts. Its age and its cost then
+// start again, like those of a new connection.
 func (p *peer) markAuthenticated(key string) {
 	if p == nil || p.authenticatedKey() == key {
 		return

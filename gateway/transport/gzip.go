@@ -15,7 +15,8 @@ import (
 	"shardstream/stream"
 )
 
-// IsCompressed reports whether the request's body is gzip. A plain body with that header counts as plain.
+// IsCompressed reports whether the request's body is gzip. It needs both Content-Encoding and gzip's magic number, so an
+// uncompressed body with that header counts as uncompressed.
 func (c *Request) IsCompressed() bool {
 	return bytes.HasPrefix(c.Body, []byte{0x1f, 0x8b}) && strings.EqualFold(c.Header.Get("Content-Encoding"), "gzip")
 }
@@ -48,10 +49,15 @@ func (c *Request) Inflate() *kinesis.Error {
 	return e
 }
 
-// inflatedLength returns the length of a large content, so that it reserves only what it needs, and may
-// wait for that. It returns -1 if the body is large itself, because such bodies could block each other.
+// inflatedLength returns the length to pass to readBody for the decompressed body, or -1 for "unknown".
+//
+// Above firstRead, a body of unknown length reserves memory for Config.MaxBody, and fails if that is not free. With a known
+// length, it reserves only what it needs, and may wait. So inflatedLength measures large content by decompressing it once. It
+// does not do so if the compressed body holds memory of Server.large itself: bodies that wait for that budget while they hold
+// some of it could block each other.
 func (c *Request) inflatedLength() int64 {
-	// The last four bytes claim the length. They may be wrong, or cover only the last of several parts.
+	// The last four bytes of gzip state the length. They are only a hint: they may be wrong, or cover only the last of several
+	// concatenated gzip streams.
 	if c.body.large > 0 || binary.LittleEndian.Uint32(c.Body[len(c.Body)-4:]) <= firstRead {
 		return -1
 	}

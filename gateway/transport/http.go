@@ -73,8 +73,8 @@ func (c *Request) Host() string {
 	return string(host)
 }
 
-// IsTLS reports whether the request came over TLS that this server ends. It trusts no header, and not the
-// scheme of an HTTP/2 request. It returns false without authentication, where no policy needs the answer.
+// IsTLS reports whether the request came over TLS that this server terminates. It trusts no header, and not the scheme of an
+// HTTP/2 request. Without authentication it always returns false, because only policies need the result.
 func (c *Request) IsTLS() bool { return c.peer != nil && c.peer.hasTLS }
 
 type Reply struct {
@@ -95,8 +95,10 @@ func (s *Server) serveRequest(w http.ResponseWriter, r *http.Request, p *peer, f
 	h := w.Header()
 	setIDs(h, id)
 	h["Date"] = []string{string(s.cfg.AppendDate(nil))}
+	// allowed means that the request comes from a web page whose origin the operator has listed.
 	allowed := !forSite && s.setCORS(h, r)
 
+	// Without authentication, any web page that a user visits could otherwise call the API through the user's browser.
 	if s.cfg.Screen == nil && !forSite && !allowed && s.isFromForeignPage(r) {
 		s.finish(w, r, foreignPageRefusal(r))
 		s.cfg.Metrics.Observe("none", "ForeignOrigin", started)
@@ -107,11 +109,15 @@ func (s *Server) serveRequest(w http.ResponseWriter, r *http.Request, p *peer, f
 		s.finish(w, r, Reply{Status: http.StatusOK})
 		return nil
 	}
+	// Most APIs use only POST, with a header X-Amz-Target that makes a browser send a CORS preflight first. Lambda's API and the
+	// query protocol use other methods too, and have no such header. So their requests are refused if they come from a web page
+	// that is not allowed.
 	refused := r.Method != http.MethodPost
-	if IsLambda(sentPath(r), httpFields{r}) { // no header of these calls makes a browser ask before it sends them
+	if IsLambda(sentPath(r), httpFields{r}) {
 		refused = !allowed && r.Header.Get("Origin") != ""
 	} else if r.Method == http.MethodGet && sentPath(r) == "/" && HasQueryAction(r.URL.RawQuery, httpFields{r}) {
-		// A page's request for an image has no Origin. The answer can have a secret.
+		// A page's request for an image has no Origin, but has Sec-Fetch-Site. The response can contain a secret, so no cache may
+		// keep it.
 		refused = !allowed && (r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "")
 		h.Set("Cache-Control", "no-store")
 	}
@@ -132,6 +138,7 @@ func (s *Server) serveRequest(w http.ResponseWriter, r *http.Request, p *peer, f
 	}
 
 	b := &c.body
+	// Until the body is read, it can occupy this much of the connection's flow-control window. See maxUnread.
 	if r.ProtoMajor == 2 {
 		b.window = streamWindow
 		if r.ContentLength >= 0 {
@@ -305,7 +312,7 @@ func errorReply(e *kinesis.Error, contentType string) Reply {
 	return a
 }
 
-// IsLambda reports whether a request is for Lambda's API, whose paths begin with a date.
+// IsLambda reports whether a request is for Lambda's API, whose paths begin with a date, as in /2015-03-31/functions.
 func IsLambda(path string, h Header) bool {
 	return len(path) > 12 && path[:3] == "/20" && path[5] == '-' && path[8] == '-' && path[11] == '/' && h.Get("X-Amz-Target") == ""
 }

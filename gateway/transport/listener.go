@@ -117,8 +117,9 @@ func (l *listener) makeRoom() error {
 	}
 }
 
-// evict closes some idle or unauthenticated connections, if there are any. Many unauthenticated connections are a flood, and go first.
-// A few are probably new clients that need time to send a signature, and go last.
+// evict closes some idle or unauthenticated connections, if there are any. If more than a sixteenth of the limit is
+// unauthenticated, evict assumes a flood, and closes only such connections. Fewer are probably new clients that need time to send
+// a signature, so they are closed only if no connection is idle.
 func (l *listener) evict(limit int) {
 	g, closed := l.server.guard, 0
 	if g == nil || g.countUnauthenticated() <= limit/16 {

@@ -17,8 +17,8 @@ func (c *Request) BeginLongPoll() (client context.Context, end func()) {
 	return c.quick.watch(c.Client)
 }
 
-// watch reads ahead until stop, to notice a disconnect. It notices nothing after pipelined requests
-// have filled the buffer.
+// watch returns a context that ends when the client disconnects. Only a read notices that, so a goroutine reads ahead into the
+// connection's buffer until stop is called. It notices nothing after pipelined requests have filled the buffer.
 func (q *quickConn) watch(parent context.Context) (client context.Context, stop func()) {
 	client, cancel := context.WithCancel(parent)
 	_ = q.Conn.SetReadDeadline(time.Time{})
@@ -41,7 +41,7 @@ func (q *quickConn) watch(parent context.Context) (client context.Context, stop 
 		}
 	}()
 	return client, func() {
-		_ = q.Conn.SetReadDeadline(time.Unix(1, 0)) // each later read sets its own deadline
+		_ = q.Conn.SetReadDeadline(time.Unix(1, 0)) // interrupts the goroutine; each later read sets its own deadline
 		<-done
 		cancel()
 	}

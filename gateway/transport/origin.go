@@ -11,15 +11,16 @@ import (
 	"shardstream/gateway/kinesis"
 )
 
-// IsOwnHost reports whether the operator has listed a host, or nobody can register it as a domain. host must be in lower case.
+// IsOwnHost reports whether a host can't be an attacker's domain: the operator has listed it, or nobody can register it, because
+// it is an IP address, has no dot, or ends with .localhost. host must be in lower case.
 func IsOwnHost(host string, listed []string) bool {
 	_, err := netip.ParseAddr(host)
 	return err == nil || !strings.Contains(host, ".") || strings.HasSuffix(host, ".localhost") ||
 		slices.ContainsFunc(listed, func(name string) bool { return strings.EqualFold(name, host) })
 }
 
-// isFromForeignPage reports whether a stranger's web page may have sent a request. CORS does not stop such a page if
-// it posts a form, or if its domain points at this server (DNS rebinding).
+// isFromForeignPage reports whether a web page that is not the operator's may have sent a request. CORS does not stop such a page
+// if it posts a form, or if its domain points at this server (DNS rebinding).
 func (s *Server) isFromForeignPage(r *http.Request) bool {
 	if isBrowserGet(r) {
 		return !IsOwnHost(strings.ToLower(hostname(r.Host)), s.cfg.OwnHosts)
@@ -30,6 +31,7 @@ func (s *Server) isFromForeignPage(r *http.Request) bool {
 		return origin == "null" // any page can hide its origin this way
 	}
 	host := hostname(address)
+	// Anybody can serve a page from a public IP address, so only the address under which this server was called is trusted.
 	if ip, err := netip.ParseAddr(host); err == nil && ip.IsGlobalUnicast() && !ip.IsPrivate() {
 		return host != hostname(r.Host)
 	}

@@ -64,10 +64,10 @@ type quickConn struct {
 	from, to int    // buf[from:to] is unread
 	left     int    // unread bytes of the current body
 	head     quickHead
-	out      []byte // the answer's head, and its body if it is small
-	served   bool   // the connection has served at least one request
-	readBy   time.Time
-	writeBy  time.Time
+	out      []byte    // the answer's head, and its body if it is small
+	served   bool      // the connection has served at least one request
+	readBy   time.Time // the read deadline that readWithin may keep; zero if there is none
+	writeBy  time.Time // the current write deadline
 	meter    meter
 
 	state atomic.Int32
@@ -259,6 +259,8 @@ func (q *quickConn) awaitHead() (int, error) {
 		q.to = copy(q.buf, q.buf[q.from:q.to])
 		q.from = 0
 	}
+	// begun means that the header timeout has been set for the head's first byte. skipped means that the line ends after the
+	// previous request's body have been dealt with. The first request has none.
 	begun, skipped := false, !q.served
 	for {
 		have := q.buf[q.from:q.to]

@@ -1,6 +1,16 @@
-// Package transport serves HTTP/1.1 and HTTP/2 for the gateway, and enforces
-// the limits on memory, time and connections. It leaves the operations to
-// Config.Serve.
+// Package transport serves HTTP/1.1 and HTTP/2 for the gateway, and enforces the limits on memory, time and connections. It
+// leaves the operations to Config.Serve.
+//
+// The package uses these terms:
+//   - The head of a request is its request line and its header fields.
+//   - The quick path serves the usual HTTP/1.1 requests without net/http (quick.go).
+//   - A share is the part of a memory budget that one owner, such as an access key, may use (package membudget).
+//   - A connection is unauthenticated until it has carried a valid signature. After that it is authenticated, or proven.
+//
+// With authentication, the server limits what unauthenticated connections can use. Their cost is an estimate of their memory
+// (cost.go), and the guard closes some of them if the total is too high (guard.go). Their work is an estimate of their CPU time,
+// and they must take turns to read if they cause too much of it (turns.go). Their large bodies have a separate budget
+// (unauthenticated.go).
 package transport
 
 import (
@@ -63,8 +73,8 @@ const (
 )
 
 const (
-	maxHead  = 64 << 10
-	maxFrame = 1 << 20
+	maxHead  = 64 << 10 // bytes of a request's head
+	maxFrame = 1 << 20  // bytes of an HTTP/2 frame
 )
 
 // peerKey is the context key of a request's *peer.

@@ -76,6 +76,8 @@ func (s *stallWatch) stop() error {
 	return s.reason
 }
 
+// poll runs on the timer while a write lasts. Once check returns a reason, poll aborts the write with a deadline in the past,
+// which in HTTP/2 resets only the stream. If the write is still blocked one threshold later, poll closes the socket.
 func (s *stallWatch) poll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,14 +13,18 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Work estimates CPU time, in received bytes. Unauthenticated connections pay for their work from an
-// allowance, and a valid signature refunds the payment. So only wasted work uses up an allowance.
+// This file limits the CPU time of unauthenticated connections. Work is an estimate of that time, in received bytes. An allowance
+// is a token bucket of work that many connections share.
+//
+// A connection collects its work as debt. Once the debt reaches turnWork, the connection pays it from its allowance before it
+// reads on. If the allowance is empty, the connection waits for its turn. A valid signature refunds all that the connection has
+// paid, so only wasted work uses up an allowance.
 const (
 	workRate    = 16 << 20 // an allowance grows by this much per second and processor
 	workBurst   = 32 << 20
-	turnWork    = 64 << 10 // a connection pays after this much work, so a small first request never waits
-	readWork    = 2 << 10  // the minimum for a read from the socket
-	refusalWork = 2 * turnWork
+	turnWork    = 64 << 10     // a connection pays after this much work, so a small first request never waits
+	readWork    = 2 << 10      // the minimum for a read from the socket
+	refusalWork = 2 * turnWork // for a request without a valid signature
 )
 
 // turns decides when unauthenticated connections may read.
@@ -37,6 +41,7 @@ type turns struct {
 	lanes map[string][]*turn
 }
 
+// A turn is a waiting connection's place in its lane. The lowest rank goes first, and then the earliest arrival.
 type turn struct {
 	rank, arrival int64
 	first         chan struct{} // closed when the turn is the first of its lane
@@ -57,7 +62,7 @@ func (t *turns) allowance(source string) *rate.Limiter {
 	return t.unknown
 }
 
-// refund returns what a connection has paid, and makes its address known.
+// refund returns what a connection has paid, and makes its address known. Reserving a negative amount adds tokens.
 func (t *turns) refund(p *peer) {
 	p.allowance.ReserveN(time.Now(), -int(p.paid.Swap(0)))
 	p.declared.Store(0)
@@ -78,6 +83,7 @@ func (p *peer) awaitTurn() {
 	if p.debt.Load() < turnWork {
 		return
 	}
+	// Debt above the cap is forgiven. The cap keeps a payment below workBurst, above which the limiter would never grant it.
 	g, debt := p.guard, min(p.debt.Swap(0), 16*turnWork)
 	if p.allowance.AllowN(time.Now(), int(debt)) {
 		p.paid.Add(debt)

@@ -21,6 +21,10 @@ const unauthenticatedOwner = "/unproven"
 //
 // A signature covers the body, and access key ids are not secret. So a body uses a key's share only
 // if its sender has already signed correctly with that key.
+//
+// Any other body above SmallBody gets memory from the share of the client's address, provided that Config.Screen finds its
+// headers plausible. A body that gets no memory is dropped, and only its hash is kept. That request is refused, but its signature
+// can still authenticate the connection, so that the client's retry gets the key's share.
 func (s *Server) receive(c *Request, r bodyReader, length int64) (err error) {
 	b := &c.body
 	switch {
@@ -140,9 +144,9 @@ func (s *Server) serve(c *Request) (reply Reply) {
 	return reply
 }
 
-// retries remembers correctly signed requests whose bodies were dropped. An SDK may retry on a new
-// connection. Its random invocation id then proves that connection. A newer entry may replace an older
-// entry.
+// retries remembers correctly signed requests whose bodies were dropped. An SDK may retry on a new connection, which is still
+// unauthenticated. The retry has the same random invocation id, which nobody else can guess, so that id authenticates the new
+// connection, once. A newer entry may replace an older one, whose retry is then treated like a first attempt.
 type retries struct {
 	seed maphash.Seed
 	sums [4096]atomic.Uint64

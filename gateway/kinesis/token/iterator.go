@@ -23,7 +23,8 @@ type Iterator struct {
 // IssuedMs returns when a gateway sealed the iterator.
 func (i Iterator) IssuedMs() int64 { return i.issuedMs }
 
-// ignoredBit is a bit of the issue time that gateways of 2.0.0 set for a mirrored shard.
+// ignoredBit is a bit of the issue time that gateways of 2.0.0 set for a mirrored shard. parseIterator clears it, so that their
+// iterators stay valid during an upgrade.
 const ignoredBit = 1 << 60
 
 const iteratorPurpose = "shard iterator"
@@ -52,8 +53,11 @@ func parseIterator(b []byte) (i Iterator, ok bool) {
 	}, true
 }
 
-// After returns an iterator that counts as issued no earlier than a record's arrival. That can be in the future if a clock has
-// stepped back, and an iterator that is older than the records before it would look lost.
+// After returns an iterator that counts as issued no earlier than arrivalMs, the arrival of a record before its position.
+//
+// Gateways use the issue time to tell whether an iterator points into records that a recovery has lost. If a clock has stepped
+// back, an arrival can lie in the future. An iterator dated now would then be older than the records before it, and look like
+// such an iterator.
 func (i Iterator) After(arrivalMs int64) Iterator {
 	i.issuedMs = arrivalMs
 	return i
@@ -62,7 +66,8 @@ func (i Iterator) After(arrivalMs int64) Iterator {
 // SealIterator returns the text of an iterator whose lifetime starts now.
 func (s *Sealer) SealIterator(m *metadata.View, i Iterator) (string, *kinesis.Error) {
 	nowMs := s.clock.NowMs()
-	latestMs := nowMs + metadata.TimeSlack.Milliseconds() // the metadata records a larger step
+	// The time from After may be at most TimeSlack ahead. If the clock steps back further, the metadata records that step.
+	latestMs := nowMs + metadata.TimeSlack.Milliseconds()
 	i.issuedMs = min(max(i.issuedMs, nowMs), latestMs)
 	return s.seal(m.Cluster.TokenKey, iteratorPurpose, i.append(make([]byte, 0, iteratorFixed+len(i.Name))))
 }

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// minLength is longer than a failover.
+	// minLength is how long a series must last to be reported. It is longer than a failover, whose errors are normal.
 	minLength = 15 * time.Second
 	// maxPause is longer than the default --request-timeout, so the failures of a single client form one series.
 	maxPause = 12 * time.Second
@@ -88,6 +88,7 @@ func (t *Tracker) Lasting() (all []*pb.Rejections) {
 			})
 		}
 	}
+	// A quota's series has an empty code, so the descending order of codes puts the quotas last.
 	slices.SortFunc(all, func(a, b *pb.Rejections) int {
 		return cmp.Or(cmp.Compare(b.Code, a.Code), cmp.Compare(b.Requests, a.Requests))
 	})

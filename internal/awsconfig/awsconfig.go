@@ -87,13 +87,16 @@ func (c *Credentials) refresh() aws.CredentialsProvider {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	versions := c.stat()
-	mayHavePassed := c.problem != nil && time.Since(c.loadedAt) >= time.Second // a file may have got its owner late
+	// After a failure, try again once per second even if the files look unchanged. sameVersion does not notice a new owner, which
+	// can make a file readable.
+	mayHavePassed := c.problem != nil && time.Since(c.loadedAt) >= time.Second
 	if !mayHavePassed && slices.EqualFunc(versions[:], c.versions[:], sameVersion) {
 		return c.current
 	}
 	c.versions, c.loadedAt = versions, time.Now()
 	cfg, err := config.LoadDefaultConfig(context.Background(), c.options...)
-	// A file that is half written or deleted must not give the process another identity.
+	// The SDK falls back to the machine's role if the files have no key. But a file that is half written or deleted must not give
+	// the process another identity.
 	if err == nil && isMachineRole(cfg.Credentials) && !isMachineRole(c.current) {
 		err = errors.New("the profile has no key")
 	}

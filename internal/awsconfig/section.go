@@ -55,7 +55,8 @@ type section struct {
 	isInBlock bool // the last top-level setting had no value, so indented settings belong to it
 }
 
-// read takes in one line of the file.
+// read processes one line of the file. An unreadable line is an error within the wanted section. Elsewhere it is only suspect,
+// because it may be that section's corrupt header.
 func (s *section) read(number int, line string) error {
 	text := strings.TrimSpace(line)
 	header, setting := headerLine().FindStringSubmatch(text), settingLine().FindStringSubmatch(text)
@@ -72,6 +73,8 @@ func (s *section) read(number int, line string) error {
 		return errors.New("want NAME = VALUE or [SECTION], without invisible characters such as a byte order mark")
 	case !isIndented || !s.isInBlock:
 		name := strings.ToLower(setting[1])
+		// These settings decide which server gets the requests, so they must not be ambiguous. A second one can belong to another
+		// section, whose header the SDK has skipped.
 		setsAddress := name == "endpoint_url" || name == "services" || name == "kinesis" || name == "shardstream"
 		if setsAddress && slices.Contains(s.names, name) {
 			return fmt.Errorf("[%s] sets %s twice", s.header, name)

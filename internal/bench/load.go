@@ -37,8 +37,9 @@ func (s *Stream) Put(ctx context.Context, l Load, batch int) (*Result, error) {
 	return p.result(ctx, mode)
 }
 
-// Starts paces the requests of one connection until ctx ends. For each request it yields the time at
-// which its latency begins. If the previous answer was late, that is the time when the request was due.
+// Starts paces the requests of one connection until ctx ends. connection is its number, and records the size of each request. For
+// each request, Starts yields the time at which its latency begins. If the previous response was late, that is the time when the
+// request was due, so that a slow server can't hide its delays (coordinated omission).
 func (l Load) Starts(ctx context.Context, began time.Time, connection, records int) iter.Seq[time.Time] {
 	var interval time.Duration // between two requests of this connection
 	if l.Rate > 0 {
@@ -187,8 +188,8 @@ func (w *writer) readResponse(first uint64, body []byte) (stored int64) {
 
 var ackSeed = maphash.MakeSeed()
 
-// place returns a hash of a record's shard and sequence number, never 0. The hash saves
-// memory, because the two texts have 76 characters.
+// place returns a hash of a record's shard and sequence number. It is never 0, which writer.acks uses for "unacknowledged". The
+// hash saves memory, because the two texts have 76 characters.
 func place(shard, sequence string) uint64 {
 	return maphash.String(ackSeed, sequence) ^ 3*maphash.String(ackSeed, shard) | 1
 }

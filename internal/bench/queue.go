@@ -52,7 +52,8 @@ func (s *Stream) NewQueue(ctx context.Context, size int) (Queue, error) {
 	})
 }
 
-// deleteQueue tries to delete the queue, and waits until it is gone. DeleteStream fails before that.
+// deleteQueue tries to delete the queue, and waits until it is gone, which makes DescribeQueue fail. DeleteStream fails as long
+// as the queue exists.
 func (s *Stream) deleteQueue(ctx context.Context) {
 	in := object{"QueueARN": s.queueARN}
 	if s.call(ctx, "DeleteQueue", in, nil) == nil {

@@ -34,8 +34,8 @@ type Work struct {
 }
 
 const (
-	putBatch   = 100
-	maxBacklog = 50_000
+	putBatch   = 100    // records in one Queue.Put
+	maxBacklog = 50_000 // records in one round
 )
 
 // Measure runs rounds on an empty queue until the time is up. Each round puts a backlog, and then
@@ -52,11 +52,13 @@ func (w Work) Measure(ctx context.Context, q Queue) (*Result, error) {
 		workers = append(workers, worker)
 	}
 	b := &backlog{batch: w.Batch, receives: newTally(), acknowledgements: newTally()}
+	// The smallest round has a batch for each worker, within the bounds above.
 	least := min(max(putBatch, w.Workers*w.Batch), maxBacklog)
 	took, err := b.round(ctx, q, workers, least)
 	b.receives, b.acknowledgements = newTally(), newTally()
 	r := &Result{Mode: "queue", Connections: w.Workers, Batch: w.Batch}
 	for n := least; err == nil && r.Seconds < w.Duration.Seconds(); {
+		// Size the round so that it fills the remaining time at the previous round's rate.
 		fits := int(float64(n) / took.Seconds() * (w.Duration.Seconds() - r.Seconds))
 		n = min(max(fits, least), maxBacklog)
 		took, err = b.round(ctx, q, workers, n)

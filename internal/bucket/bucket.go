@@ -1,4 +1,9 @@
-// Package bucket stores whole objects by key, in a directory or in an S3-compatible bucket.
+// Package bucket stores whole objects by key, in a directory or in an S3-compatible bucket. It has two groups of users:
+//   - The archive (tiered storage), backups and restores use a Bucket, at a location that the operator has chosen.
+//   - Deliveries, which are channels and event source mappings, use a Store. They open it by name at the Server of a role, which
+//     is an entry in the operator's delivery roles file.
+//
+// In errors and comments, "the store" is the S3-compatible service.
 package bucket
 
 import (
@@ -57,7 +62,8 @@ type Dir string
 func (d Dir) path(key string) string { return filepath.Join(string(d), filepath.FromSlash(key)) }
 
 func (d Dir) Put(_ context.Context, key string, content []byte) (err error) {
-	// A Delete of any process can remove a directory of the key while that directory is still empty.
+	// A Delete of any process can remove a directory of the key while that directory is still empty. That can happen at each
+	// level, so the number of attempts grows with the key's depth.
 	for range 2 + strings.Count(key, "/") {
 		if err = durable.MkdirAll(filepath.Dir(d.path(key))); err == nil {
 			err = durable.WriteFile(d.path(key), content)

@@ -184,7 +184,7 @@ func (d dirStore) Upload(_ context.Context, key string, _ Options) Upload {
 	return u
 }
 
-// removeAbandoned removes what killed processes have left.
+// removeAbandoned removes the temporary files of killed processes. It takes a file for abandoned after an hour without a write.
 func (d dirStore) removeAbandoned() {
 	entries, _ := os.ReadDir(d.uploads)
 	for _, e := range entries {
@@ -235,6 +235,7 @@ func (u *dirUpload) Commit(replace bool) error {
 }
 
 // publish gives the temporary file a name in dir. The methods of os.Root can't do that, because the file is outside the root.
+// A link fails if the name exists, whereas a rename replaces the file. Both are atomic.
 func (u *dirUpload) publish(dir *os.File, name string, replace bool) error {
 	from, dirFD := u.file.Name(), int(dir.Fd())
 	op, call := "link", func() error { return unix.Linkat(unix.AT_FDCWD, from, dirFD, name, 0) }

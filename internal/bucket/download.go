@@ -25,7 +25,8 @@ func (b *s3Bucket) Get(ctx context.Context, key string) ([]byte, error) {
 		return nil, err
 	}
 	defer d.Close()
-	// A buffer of the right size saves readers of the archive a copy, and half of their garbage.
+	// A buffer of the right size saves readers of the archive a copy, and half of their garbage. The size is only the server's
+	// claim, so the first allocation is capped.
 	buffer := bytes.NewBuffer(make([]byte, 0, min(max(d.size, 0), 2*PartSize)+bytes.MinRead))
 	size, err := buffer.ReadFrom(&pacedReader{Reader: io.LimitReader(d, b.maxGet+1)})
 	if size > b.maxGet {
@@ -87,7 +88,7 @@ type download struct {
 	body   io.ReadCloser
 	began  int64 // the position at the last request
 	pos    int64 // of the next byte for the caller
-	breaks int
+	breaks int   // responses in a row that have ended early without leastProgress
 }
 
 func (b *s3Bucket) download(ctx context.Context, key string) (*download, error) {
@@ -95,6 +96,8 @@ func (b *s3Bucket) download(ctx context.Context, key string) (*download, error) 
 	return d, b.explain("read", key, d.request())
 }
 
+// request asks for the bytes from pos on. Until the caller has received a byte, any version of the object will do. After that the
+// ETag must stay the same, or the result would mix two versions.
 func (d *download) request() error {
 	in := &s3.GetObjectInput{Bucket: &d.b.name, Key: new(d.b.prefix + d.key)}
 	if d.end > 0 {

@@ -34,6 +34,8 @@ func (r *refusal) Error() string { return foreign.Code(r.code).Error() + ": " + 
 
 func (r *refusal) Unwrap() []error { return []error{foreign.Code(r.code), r.message} }
 
+// Is maps HTTP statuses to the errors of package fs. A wrong clock and a full quota also have the status 403, but are no lack of
+// permission, and can pass by themselves.
 func (r *refusal) Is(target error) bool {
 	switch r.status {
 	case http.StatusNotFound:
@@ -48,14 +50,15 @@ func (r *refusal) Is(target error) bool {
 
 var (
 	regionCodes = []string{"PermanentRedirect", "MovedPermanently", "AuthorizationHeaderMalformed", "IllegalLocationConstraintException", "InvalidRegion", "InvalidRegionName"}
-	// requestCodes refuse what a request asks for. Other answers with the status 400 can be about a damaged body.
+	// requestCodes refuse what a request asks for, so a retry fails too. Other responses with the status 400 can be about a body
+	// that was corrupted in transit.
 	requestCodes = []string{
 		"InvalidArgument", "InvalidBucketName", "InvalidRequest", "InvalidStorageClass", "KeyTooLongError", "MethodNotAllowed", "NotImplemented",
 		"InvalidObjectName", "KMS.DisabledException", "KMS.NotFoundException",
 	}
 )
 
-// IsPermanent reports whether a retry would fail too, until somebody changes a setting, a right or the bucket.
+// IsPermanent reports whether a retry would fail too, until somebody changes a setting, a permission or the bucket.
 func IsPermanent(err error) bool {
 	r, answered := errors.AsType[*refusal](err)
 	isRefused := answered &&
@@ -72,7 +75,8 @@ func IsFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// explain shortens the SDK's error to one line for an operator, and adds the cure.
+// explain shortens the SDK's error to one line for an operator, and adds a remedy. action is a key of rights. Text that the store
+// has chosen stays redacted (see package foreign). explain returns nil for nil.
 func (b *s3Bucket) explain(action, key string, err error) error {
 	if err == nil {
 		return nil
@@ -106,7 +110,7 @@ func (b *s3Bucket) explain(action, key string, err error) error {
 	return fmt.Errorf("can't %s s3://%s/%s%s: %w", action, b.name, b.prefix, key, err)
 }
 
-// rights has the right that each action of explain needs.
+// rights has the permission that each action of explain needs.
 var rights = map[string]string{"list": "s3:ListBucket", "find": "s3:GetObject", "read": "s3:GetObject", "write": "s3:PutObject", "delete": "s3:DeleteObject"}
 
 // cure returns what an operator can do about an error, or "".
@@ -161,8 +165,8 @@ func (b *s3Bucket) checkEndpoint() string {
 	return "check that " + b.setting("endpoint", "") + " is the http:// or https:// URL of the store's S3 API, without the bucket's name"
 }
 
-// setting returns how the operator knows a setting: as the member of a role, or as a flag. If there is
-// no such flag, variables names what takes its place.
+// setting returns the name under which the operator knows a setting: a field of a role, or a flag. For a setting that has no
+// flag, variables names the environment variables that take its place.
 func (b *s3Bucket) setting(name, variables string) string {
 	if b.config.Flags == "" {
 		return "the role's " + name

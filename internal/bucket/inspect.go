@@ -81,6 +81,9 @@ func LacksConditions(err error) bool {
 }
 
 // Prediction computes what Find returns after an Upload of the same bytes, if the store's ETags are MD5 sums.
+//
+// The ETag of an object that was sent in one request is then its MD5 sum. That of a multipart upload is the MD5 sum of the parts'
+// concatenated sums, followed by a hyphen and the number of parts.
 type Prediction struct {
 	size  int64
 	part  hash.Hash
@@ -116,6 +119,7 @@ func HasPredictableETags(ctx context.Context, s Store, key string, o Options, si
 	upload, want := s.Upload(ctx, key, o), NewPrediction().Found()
 	defer upload.Close()
 	if u, ok := upload.(*s3Upload); ok && size > PartSize {
+		// Force a multipart upload, whose only part has one byte.
 		part := []byte{'\n'}
 		sum := md5.Sum(part)
 		want = Found{1, fmt.Sprintf("%x-1", md5.Sum(sum[:]))}

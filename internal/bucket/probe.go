@@ -47,7 +47,8 @@ func Probe(ctx context.Context, b Bucket, o Object) error {
 func (b *s3Bucket) probe(ctx context.Context, o Object) error {
 	key := b.prefix + o.Key
 	if o.Class == string(types.ObjectStorageClassIntelligentTiering) {
-		// A GET would keep this object out of the archive tiers, and so hide that its neighbours are there.
+		// Intelligent-Tiering moves objects that nobody reads to tiers from which they must be restored. A GET counts as a read.
+		// It would keep the probed object readable, and so hide that the objects around it have moved. A HEAD does not count.
 		head, err := b.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: &b.name, Key: &key})
 		if err == nil && head.ArchiveStatus != "" {
 			tier := fmt.Errorf("the object is in the tier %w", foreign.Code(string(head.ArchiveStatus)))

@@ -7,15 +7,16 @@ import (
 	"io/fs"
 )
 
-// Trial names the calls that a writer will need.
+// A Trial describes the calls that a writer will need. Try makes them with a test object, so that a missing permission or a wrong
+// setting shows before the first real write.
 type Trial struct {
 	Key     string // of the test object; no other caller may use it at the same time
 	Options Options
-	// These rights are needed in addition to s3:PutObject. List means that Find must work.
+	// These permissions are needed in addition to s3:PutObject. List means that Find must work.
 	List, Get, Delete bool
 	Multipart         bool // objects can be larger than PartSize
-	// Unseen means that no object may appear, because others read the location. The trial then writes only
-	// the beginning of a multipart upload.
+	// Unseen means that no test object may appear, because others read the location. At S3, the trial then sends one part of a
+	// multipart upload, and aborts it. In a directory, it only creates the bucket and checks the key.
 	Unseen bool
 	// Lacks gets the failures that do not stop the writer. It may be nil.
 	Lacks func(error)
@@ -67,6 +68,7 @@ func (t Trial) prepare(ctx context.Context, s Store) error {
 	return nil
 }
 
+// writeParts tries a multipart upload with a single part of one byte.
 func (t Trial) writeParts(ctx context.Context, b *s3Bucket) error {
 	err := tryWrite(func(replace bool) error {
 		u := b.Upload(ctx, t.Key, t.Options).(*s3Upload)
@@ -92,7 +94,8 @@ func (t Trial) writeParts(ctx context.Context, b *s3Bucket) error {
 	return fmt.Errorf("in a multipart upload: %w", err)
 }
 
-// tryWrite calls upload with the condition that the key is free, and without it if the store lacks conditions.
+// tryWrite calls upload with the condition that the key is free, and without it if the store lacks conditional writes. An
+// existing key counts as success: an earlier step or trial can have left the test object.
 func tryWrite(upload func(replace bool) error) error {
 	err := upload(false)
 	if LacksConditions(err) {

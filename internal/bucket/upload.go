@@ -21,7 +21,8 @@ const abortTimeout = 2 * time.Second
 
 var partBuffers = sync.Pool{New: func() any { return new([PartSize]byte) }}
 
-// unsignedBody saves the SHA-256 of a body. The signature covers the body's checksum.
+// unsignedBody leaves a body out of the signature, which saves computing its SHA-256. The body is still protected, because the
+// signature covers the header Content-MD5.
 var unsignedBody = s3.WithAPIOptions(v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware)
 
 // contentMD5 returns the checksum that protects a body (D3). Some stores ignore or refuse the faster checksums.
@@ -64,6 +65,8 @@ type s3Upload struct {
 
 func (u *s3Upload) Write(p []byte) (written int, _ error) {
 	for u.err == nil && written < len(p) {
+		// A full buffer is sent only when more bytes follow. So the last part is never empty, and an object of exactly PartSize
+		// needs only one request, which Prediction relies on.
 		if u.used == PartSize {
 			u.err = u.b.explain("write", u.key, u.sendPart())
 			continue

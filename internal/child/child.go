@@ -1,4 +1,11 @@
 // Package child starts programs in process groups that die with this process, even if it is killed.
+//
+// A killed process can't clean up, so a second process does that: the guard. It reads a pipe from this process, and acts when the
+// kernel closes that pipe. Each line in the pipe is one of these:
+//
+//	1234 true     the process group 1234 has started
+//	1234 false    it has ended
+//	"/tmp/dir"    a directory to remove at the end, as a quoted Go string
 package child
 
 import (
@@ -18,7 +25,7 @@ import (
 func StartGroup(cmd *exec.Cmd, guard io.Writer) (release func(), err error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	dieWithThread(cmd.SysProcAttr) // covers the time until the guard knows the group
-	runtime.LockOSThread()
+	runtime.LockOSThread()         // Linux kills the child when the thread that has started it ends, so keep that thread
 	if err := cmd.Start(); err != nil {
 		runtime.UnlockOSThread()
 		return nil, err
@@ -56,9 +63,9 @@ func StartGuard(args ...string) (input io.Writer, stop func(), err error) {
 // tellGuard writes to a guard's input that a process group has started or ended.
 func tellGuard(input io.Writer, group int, runs bool) { fmt.Fprintln(input, group, runs) }
 
-// Guard reads which process groups start and end, and kills the remaining ones when its input ends.
-// The kernel closes that input when the worker dies, even by SIGKILL. Without the guard, the children
-// of a script would continue while another worker receives their record.
+// Guard reads which process groups start and end, and kills the remaining ones when its input ends. The kernel closes that input
+// when the process that has started the guard dies, even by SIGKILL. Without the guard, the children of a script that handles a
+// queue's record would continue while another worker receives that record.
 func Guard(input io.Reader) {
 	groups := map[int]bool{}
 	var dirs []string
@@ -71,7 +78,7 @@ func Guard(input io.Reader) {
 		if _, err := fmt.Sscan(lines.Text(), &group, &runs); err != nil {
 			break
 		}
-		if runs && group > 1 { // to kill, 0 and -1 mean other processes
+		if runs && group > 1 { // kill(0) would hit the guard's own group, and kill(-1) all processes
 			groups[group] = true
 		} else {
 			delete(groups, group)

@@ -9,7 +9,8 @@ import (
 	"strings"
 )
 
-// unusedIDs begins the ids of new fields below a column that somebody has dropped. No table gives out ids as high.
+// unusedIDs is the start of the ids for new fields below a column that somebody has dropped. Such fields need ids in the data
+// files, but have no columns. No table gives out ids as high, so they never match a later column.
 const unusedIDs = 1 << 30
 
 // Table is what Alter needs to know about a table.
@@ -67,7 +68,8 @@ type alterer struct {
 	changed     bool
 }
 
-// alterChildren gives ids to the fields below f, and changes t so that it holds them.
+// alterChildren gives ids to the fields below f, and changes t so that it holds them. A field with a known id is matched by that
+// id, even if its column was renamed. If that column is gone, somebody has dropped it, and it is not added again.
 func (a *alterer) alterChildren(f *Field, t *icebergType) error {
 	for _, child := range f.Fields {
 		id, known := a.table.IDs[child.Path]
@@ -105,6 +107,8 @@ func (a *alterer) alterColumn(f *Field, parent *icebergType, column *icebergFiel
 	if column.Type == nil {
 		return errors.New("its current schema is missing or invalid")
 	}
+	// A column of the same or a wider type fits, and a narrower one is widened. Any other difference is an error only for a field
+	// that an update has added. For an original field, the column's type stays as it is.
 	switch ours, theirs := f.typeName(), column.Type.Type; {
 	case sameType(ours, theirs), promotes(ours, theirs):
 	case promotes(theirs, ours):

@@ -1,6 +1,12 @@
-// Package columns compiles a JSON Schema into the columns of an Iceberg table.
+// Package columns compiles a JSON Schema into the columns of an Iceberg table. A channel delivers the JSON records of a stream to
+// such a table.
 //
-// It also checks a new version of a schema against the old one, and changes an existing table's schema to match.
+// A schema has two textual forms. Compile reads the one that a user has written. The channel keeps a simplified one, the stored
+// schema, which Schema.Stored writes and Load reads.
+//
+// The package also checks a new version of a schema against the old one (Schema.Evolve), and changes an existing table's schema
+// to match (Schema.Alter). Iceberg identifies a column by its id and not by its name. Other engines, such as Spark, may rename,
+// drop or add columns of the same table at any time.
 package columns
 
 import (
@@ -51,7 +57,8 @@ type Field struct {
 	// A String with AnyJSON also takes values that are not strings, and holds their JSON text.
 	AnyJSON bool
 	Enum    map[string]bool // the allowed values of a String; nil allows all; fields can share the map
-	// A String with a Form takes only the texts that a column of that kind would take.
+	// Form is Time or UUID for a String that stands in for a column of that kind, because Spark mishandles those kinds. Such a
+	// String takes only the texts that a column of that kind would take.
 	Form Kind
 	// Ignored has the names of the fields that a Struct lacks on purpose. The name "*" stands for all of them.
 	Ignored map[string]bool

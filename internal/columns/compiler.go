@@ -19,8 +19,9 @@ var errTooComplex = errors.New("combines too many schemas")
 // compiler is the state of one compilation.
 type compiler struct {
 	document *value
-	// stored means that the text comes from a channel's metadata. There, one schema describes each field, and
-	// keywords beside it have no effect. This must never change, or existing channels would get other columns.
+	// stored means that the text is a channel's stored schema. There, exactly one schema describes each field, so the keywords
+	// beside a $ref do not affect the type (see define). These rules must never change, or existing channels would get other
+	// columns.
 	stored  bool
 	paths   map[string]bool // in lower case
 	steps   int
@@ -33,7 +34,8 @@ type part struct {
 	*definition
 }
 
-// inner returns the use of a schema that p has for one of the field's children. A nil schema allows all values.
+// inner returns the use of a schema that p has for one of the field's children. A nil schema allows all values. If p applies only
+// to some values of the field, its schema for the child is conditional.
 func (p part) inner(schema *value) use {
 	if schema == nil {
 		schema = &value{text: "true"}
@@ -48,7 +50,7 @@ func (p part) inner(schema *value) use {
 type child struct {
 	name          string
 	uses          []use
-	mayBeRequired bool
+	mayBeRequired bool // the parent always has this child; it is Required unless it allows null
 }
 
 func problem(path string, err error) error {
@@ -153,7 +155,7 @@ func (c *compiler) appendParts(parts []part, u use, depth int) (_ []part, err er
 		return nil, errTooComplex
 	case depth == maxDepth:
 		return nil, errors.New("has references that do not end")
-	case u.scope != always && u.schema.is("false"):
+	case u.scope != always && u.schema.is("false"): // no value matches this choice, so it adds nothing
 		return parts, nil
 	case u.schema.definition == nil:
 		if u.schema.definition, err = c.define(u.schema); err != nil {
@@ -177,8 +179,11 @@ func (c *compiler) appendParts(parts []part, u use, depth int) (_ []part, err er
 	return parts, nil
 }
 
-// decidingParts returns the parts whose values the column must hold. The first part with a type that always
-// applies is enough, because the other parts can only narrow it. The result is empty if any value is allowed.
+// decidingParts returns the parts whose values the column must hold. The result is empty if any value is allowed.
+//
+// The first part that always applies and has a type is enough, because the other parts can only narrow it. Without such a part, a
+// value can match any of the field's alternatives, so they all decide. Conditional parts decide only if no part always applies,
+// as for a property that only a "then" declares.
 func decidingParts(parts []part) (deciding []part) {
 	if i := slices.IndexFunc(parts, func(p part) bool { return p.scope == always && p.hasType() }); i >= 0 {
 		return parts[i : i+1]
@@ -219,8 +224,9 @@ func commonType(parts []part) (*Field, error) {
 	return &f, nil
 }
 
-// hasProperties reports whether an object is a Struct. Properties that only a condition names leave it a Map,
-// which holds them too.
+// hasProperties reports whether an object is a Struct, and not a Map. deciding is the scope of the parts that decide its type.
+// Properties in a conditional part count only if such parts decide. Otherwise the object stays a Map, which holds those
+// properties too.
 func hasProperties(parts []part, deciding scope) bool {
 	return slices.ContainsFunc(parts, func(p part) bool {
 		return p.scope <= max(deciding, alternative) && p.Properties != nil && !p.Properties.is("null") && !p.Properties.isEmptyObject()

@@ -126,6 +126,9 @@ func (c *compiler) define(schema *value) (*definition, error) {
 			return nil, err
 		}
 	}
+	// In a user's schema, all keywords apply together. A stored schema follows simpler rules (see compiler.stored): a $ref
+	// replaces the schema around it, and oneOf, anyOf and allOf count as choices, but only in a schema that has no type and no
+	// properties of its own.
 	switch all := slices.Concat(n.OneOf, n.AnyOf, n.AllOf); {
 	case !c.stored:
 		d.others = slices.Concat(uses(n.AllOf, always), choices(n.OneOf), choices(n.AnyOf), uses(conditions(schema), conditional))
@@ -148,7 +151,8 @@ func uses(schemas []*value, s scope) (list []use) {
 	return list
 }
 
-// choices returns the schemas of an anyOf or a oneOf. The only choice besides null always applies.
+// choices returns the schemas of an anyOf or a oneOf, without those for null. If only one remains, it is no real alternative: it
+// always applies, and the null choice only makes the field optional.
 func choices(schemas []*value) []use {
 	others := slices.DeleteFunc(slices.Clone(schemas), func(schema *value) bool {
 		n, err := parse(schema)
@@ -207,7 +211,7 @@ func (f *Field) setType(n *node) error {
 		f.Kind = Double
 		if n.MultipleOf != nil {
 			_, fraction, _ := strings.Cut(strconv.FormatFloat(*n.MultipleOf, 'f', -1, 64), ".")
-			f.Kind, f.Scale = Decimal, len(fraction)
+			f.Kind, f.Scale = Decimal, len(fraction) // multipleOf 0.01 gives the scale 2
 			if *n.MultipleOf <= 0 || f.Scale > Precision {
 				return fmt.Errorf("needs a positive multipleOf with at most %d decimal places", Precision)
 			}

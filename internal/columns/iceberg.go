@@ -111,7 +111,8 @@ func (s *Schema) MarshalJSON() ([]byte, error) {
 	return json.Marshal(t)
 }
 
-// LowerCase returns a copy of s whose names are in lower case. It suits a table's definition, but no converter.
+// LowerCase returns a copy of s whose names are in lower case, for a table's definition. Don't convert records with the copy,
+// because its names differ from those of the records' fields.
 func (s *Schema) LowerCase() *Schema {
 	root := s.Root.clone(func(f *Field) bool {
 		f.Name = strings.ToLower(f.Name)
@@ -138,7 +139,8 @@ func (s *Schema) OriginalIDs() (ids []int) {
 	return ids
 }
 
-// WithIDs returns a copy of s whose fields have other ids.
+// WithIDs returns a copy of s whose fields have other ids. ids has each field before its children, like the results of
+// OriginalIDs and IDsIn.
 func (s *Schema) WithIDs(ids []int) (*Schema, error) {
 	if len(slices.Compact(slices.Sorted(slices.Values(ids)))) != s.Fields || len(ids) != s.Fields {
 		return nil, fmt.Errorf("want %d different column ids", s.Fields)
@@ -210,6 +212,7 @@ func (s *Schema) fits(f *Field, t *icebergType) error {
 		}
 		delete(ours, theirs.ID)
 	}
+	// ours is left with the fields whose columns were dropped. That is allowed, except for the partition column.
 	if ours[s.Partition.ID] != nil {
 		return fmt.Errorf("the partition column %q was dropped", s.Partition.Name)
 	}

@@ -26,7 +26,7 @@ func (s *Schema) Stored() string {
 func (s *Schema) Digest() string {
 	root := s.Root.clone(func(f *Field) bool {
 		f.Added, f.Ignored = false, nil
-		if f.Form != "" { // a channel that is older than forms takes the same values
+		if f.Form != "" { // an older channel has a time or uuid column here, and must get the same digest
 			f.Kind, f.Form = f.Form, ""
 		}
 		return true
@@ -78,7 +78,7 @@ func (w *storedWriter) keywords(f *Field) string {
 	case f.Enum != nil:
 		return fmt.Sprintf(`"$ref":"#/definitions/%d"`, w.enum(f))
 	case f.AnyJSON:
-		return `"title":"any"`
+		return `"title":"any"` // a schema without a type; the keyword only keeps the text from being empty
 	case f.Form != "":
 		return fmt.Sprintf(`"type":"string","format":%q`, formPrefix+f.Form)
 	}

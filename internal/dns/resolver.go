@@ -1,8 +1,9 @@
 // Package dns resolves the host names to which this process connects.
 //
-// The system's resolver waits 5 s for a name server before it asks the next one, which is longer than most of our
-// deadlines. So a query outlives the call that started it, and later calls use its result. That result also stands in
-// while DNS is slow or fails. It never saves a query, so with healthy DNS the next call follows a name that has moved.
+// The system's resolver waits 5 s for a name server before it asks the next one, which is longer than most of our deadlines. So a
+// query outlives the call that started it, and later calls use its result. The last result also stands in while DNS is slow or
+// fails. It is not a cache: every call starts a query or joins a running one. So with healthy DNS, the next call follows a name
+// that has moved.
 package dns
 
 import (

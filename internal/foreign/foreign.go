@@ -21,8 +21,8 @@ import (
 // Withheld stands in place of foreign text.
 const Withheld = "[withheld]"
 
-// Text is a text with foreign parts. It is an error, so that %w carries it to Reveal; other verbs drop the foreign
-// parts for good. The zero Text is empty.
+// Text is a text with foreign parts. It is an error, so that %w carries it to Reveal; other verbs drop the foreign parts
+// permanently. The zero Text is empty.
 type Text struct {
 	safe string
 	full *string // a pointer, because fmt prints an unexported field of a struct without calling its methods
@@ -41,8 +41,8 @@ func Own(s string) Text { return Text{safe: s} }
 
 var identifier = regexp.MustCompile(`^[A-Za-z][\w.]{0,63}$`)
 
-// Code returns an error code of a protocol, such as NoSuchBucket. It is withheld only if it is no identifier.
-// A function has no protocol of codes, so its error's type needs Quote.
+// Code returns an error code of a protocol, such as NoSuchBucket. It is redacted only if it is no identifier. Use Quote for the
+// type of a function's error: the function's own code chooses that type, and could put a record into it.
 func Code(s string) Text {
 	if identifier.MatchString(s) {
 		return Own(s)
@@ -50,7 +50,8 @@ func Code(s string) Text {
 	return Quote(s)
 }
 
-// Of returns the text of an error, without the errors that it wraps.
+// Of returns the text of an error, with its foreign parts. The result does not wrap the error, so errors.Is and errors.As find
+// nothing behind it.
 func Of(err error) Text { return Text{fmt.Sprint(err), new(Reveal(err))} }
 
 // Error returns the text with Withheld in place of its foreign parts.
@@ -97,6 +98,7 @@ func Reveal(err error) string {
 	case interface{ Unwrap() []error }:
 		causes = e.Unwrap()
 	}
+	// A wrapping error's text contains the redacted text of each cause. Replace those, in order, with the revealed texts.
 	done, rest := "", fmt.Sprint(err)
 	for _, cause := range causes {
 		if cause == nil {

@@ -85,7 +85,9 @@ func splitAt(word *regexp.Regexp, s string) (parts []string) {
 	return append(parts, s[from:])
 }
 
-// parseTest refuses what would probably be misread. In name = Smith and Sons, Sons is not meant as a path.
+// parseTest parses one test of a condition. joined means that "and" or "or" joins it to others. parseTest refuses what would
+// probably be misread: in name = Smith and Sons, Sons is not meant as a path. So a joined test without an operator must begin
+// with $.
 func parseTest(s string, joined bool) (pathTest, error) {
 	s = strings.TrimSpace(s)
 	path, rest := cutPath(s)
@@ -108,6 +110,13 @@ func parseTest(s string, joined bool) (pathTest, error) {
 }
 
 // comparison returns a test, and whether the test reads strings as numbers.
+// The type of the document's value decides how the test compares:
+//   - A number compares by value if the operand is a number, even in quotes.
+//   - An object, an array or null only equals an operand with the same compact JSON text.
+//   - A string compares by value if the operand is a number without quotes, or any number after <, <=, > or >=.
+//   - Other strings, and booleans, compare as text.
+//
+// Values that can't be compared pass only the operator !=.
 func (t pathTest) comparison(operator, operand string) (_ test, readsNumbers bool) {
 	last := len(operand) - 1
 	isQuoted := last > 0 && operand[0] == operand[last] && (operand[0] == '"' || operand[0] == '\'')

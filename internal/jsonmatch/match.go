@@ -9,7 +9,11 @@ import (
 	"shardstream/internal/jsonscan"
 )
 
-// This file tests a document against a pattern. Each node reads each byte a fixed number of times at most.
+// This file tests a document against a pattern, which is a tree of nodes (pattern.go). A node holds if the document meets its
+// demand. Each node reads each byte a fixed number of times at most.
+//
+// A key with dots means the same as nested objects: {"a.b":1} is {"a":{"b":1}}. The document is not rewritten into one form.
+// Instead, the value of a member is a list of pieces, which can come from several keys.
 
 // A Mismatch names the first member that keeps a document from matching. It has no text of the document.
 type Mismatch struct {
@@ -54,8 +58,10 @@ func (c *comparer) holdWithin(nodes []*node, value []piece) bool {
 	if !slices.ContainsFunc(value, piece.isArray) {
 		return c.hold(nodes, value)
 	}
+	// The value has arrays and other pieces, as in {"a":[{"b":1}],"a.c":2}. Those other pieces apply to every element, so they
+	// are tested only once. holds does not look into arrays. If it has the same result with the pieces as without any, they say
+	// nothing about that node, which stays open for the elements. Otherwise they decide the node.
 	if len(value) > 1 {
-		// The pieces beside the arrays decide the nodes to which they make a difference, once for all elements.
 		var open []*node
 		for _, n := range nodes {
 			if without, with := c.holds(n, nil), c.holds(n, value); with == without {
@@ -87,6 +93,7 @@ func (c *comparer) hold(nodes []*node, object []piece) bool {
 	return true
 }
 
+// holds reports whether one node holds for an object, which is given as pieces.
 func (c *comparer) holds(n *node, object []piece) bool {
 	if n.alternatives != nil {
 		for _, nodes := range n.alternatives {
@@ -99,9 +106,10 @@ func (c *comparer) holds(n *node, object []piece) bool {
 	}
 	value := c.appendMember(make([]piece, 0, 2), n, object)
 	switch {
-	case c.stops(0):
+	case c.stops(0): // see meter
 		return true
-	case n.literal && len(value) == 0 && strings.Contains(n.name, "."): // the document may have the nested form
+	// The document may have this key in nested form, so a literal node must not count it as absent.
+	case n.literal && len(value) == 0 && strings.Contains(n.name, "."):
 		return false
 	case n.children != nil:
 		return c.holdWithin(n.children, value)
@@ -121,7 +129,8 @@ func (c *comparer) holds(n *node, object []piece) bool {
 	return false
 }
 
-// appendMember appends those pieces of an object's member that n asks about.
+// appendMember appends the pieces of the object's member n.name. It leaves out the keys with dots that no node below n asks
+// about. Of repeated keys, it keeps the last.
 func (m *meter) appendMember(found []piece, n *node, object []piece) []piece {
 	for _, p := range object {
 		if m.stops(len(p.value)) {

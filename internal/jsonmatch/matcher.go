@@ -1,7 +1,9 @@
-// Package jsonmatch finds values in JSON documents, and tests documents against conditions and patterns.
+// Package jsonmatch finds values in JSON documents, and tests documents against conditions and patterns. A Condition is a text
+// such as user.id = 7 (condition.go). A Pattern is JSON in the syntax of Lambda's filter criteria (pattern.go). A member is a
+// name of a JSON object with its value.
 //
-// Only a document that seems to match is validated, because most documents of a search do not match.
-// If an object repeats a name, the last member counts.
+// Only a document that seems to match is validated, because most documents of a search do not match. If an object repeats a name,
+// the last member counts.
 package jsonmatch
 
 import "context"

@@ -144,7 +144,8 @@ func parseTextOperator(name string, operand []byte) (test, error) {
 	return func(leaf []byte) bool { return jsonscan.IsString(leaf) && matches(fold(jsonscan.Text(leaf))) }, err
 }
 
-// parseWildcard returns a test that never goes back: the first place that fits a part leaves the most room for the next.
+// parseWildcard returns a test for a text in which each star matches anything. The test needs no backtracking, because the first
+// place that fits a part between two stars leaves the most room for the next part.
 func parseWildcard(operand []byte) (test, error) {
 	var parts [][]byte // before each star
 	var last []byte

@@ -2,11 +2,15 @@ package jsonmatch
 
 import "shardstream/internal/jsonscan"
 
-// In release 1.0.0, "a.b" and {"a":{"b":...}} were different members, so a stored pattern can demand different things
-// of them. Such a pattern still matches the documents that have its keys as written.
+// A pattern's key "a.b" means the same as {"a":{"b":...}}. In release 1.0.0 the two were different members, so a stored pattern
+// can use both spellings, and demand different values of them. With the spellings merged, such a pattern might match nothing. So
+// ParsePattern gives it a second tree, Pattern.literal, in which dots have no meaning. A document matches if either tree holds.
 
-// spellsTwice reports whether an object of a pattern divides a path into keys in two ways. spelling is the object's path
-// with a zero byte after each key, and seen has the spelling of each path so far.
+// spellsTwice reports whether an object of a pattern divides a path into keys in two ways.
+//
+// path leads to the object, with a dot after each key. spelling is the same text with a zero byte after each key instead, so both
+// have the same length. For example, the path "a.b." has the spelling "a.b\x00" as one key, and "a\x00b\x00" as two. seen has the
+// spelling of each path so far, and of each of its prefixes that ends before a dot.
 func spellsTwice(object []byte, path, spelling string, seen map[string]string) bool {
 	for raw, value := range jsonscan.Members(object) {
 		key := string(jsonscan.Text(raw))

@@ -24,10 +24,14 @@ type Rules struct {
 // Valid reports whether b is one JSON value, as json.Valid does.
 func Valid(b []byte) bool { return Rules{}.Valid(b) }
 
-// Valid reports whether b is one JSON value within the rules. This check is the largest cost of a delivery,
-// so it is a state machine that makes no call for short strings and for other simple values.
+// Valid reports whether b is one JSON value within the rules. This check is the largest cost of a delivery, so it is a state
+// machine that makes no call for short strings and for other simple values.
 //
-// Each skip function returns the index after what it has skipped, or -1 if the text is invalid.
+// At the label value, a value must begin at b[i]. The loop after the switch consumes what follows a value: closing brackets, or a
+// comma. At the label member, the next item of the open array or object begins, which in an object is a key and a colon.
+//
+// Each skip function returns the index after what it has skipped, or -1 if the text is invalid. The -1 needs no check of its own:
+// at and is find no byte there, so the next step fails.
 func (r Rules) Valid(b []byte) bool {
 	var end byte                 // closes the innermost array or object; 0 outside of all
 	outer := make([]byte, 0, 32) // the values of end at the outer levels
@@ -150,8 +154,11 @@ func skipDigits(b []byte, from int) int {
 	return i
 }
 
-// plainBytes returns how many of eight bytes come before the first quote, backslash, control character
-// or non-ASCII byte.
+// plainBytes returns how many of eight bytes come before the first quote, backslash, control character or non-ASCII byte.
+//
+// It tests all eight in one word, by making the high bit of each such byte 1. A non-ASCII byte has that bit already. A control
+// character gets it when a space is subtracted. A quote or a backslash becomes 0 through the XOR, and gets the bit when 1 is
+// subtracted. A borrow can mark a later byte wrongly, but only the first mark counts.
 func plainBytes(b []byte) int {
 	const ones, highs = 0x0101010101010101, 0x8080808080808080
 	w := binary.LittleEndian.Uint64(b)

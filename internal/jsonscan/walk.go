@@ -5,7 +5,8 @@ import (
 	"iter"
 )
 
-// Trim removes a byte order mark, which no rules allow, and the space around a value. A walk needs a value without both.
+// Trim removes a byte order mark and the white space around a value. Valid refuses the mark, and the functions that walk a value
+// need it to begin at the first byte.
 func Trim(doc []byte) []byte {
 	if len(doc) > 0 && doc[0] == '{' && doc[len(doc)-1] == '}' { // most records; this is faster than the general way
 		return doc
@@ -40,7 +41,7 @@ func Members(object []byte) iter.Seq2[[]byte, []byte] {
 // Member returns the value of an object's member, or nil. If the object repeats the name, the last member counts.
 func Member(object []byte, name string) (found []byte) {
 	for raw, value := range Members(object) {
-		// An escape is longer than its character.
+		// raw has two quotes, and decoding escapes only shortens it. So a shorter raw can't match, and needs no decoding.
 		if len(raw) >= len(name)+2 && string(Text(raw)) == name {
 			found = value
 		}

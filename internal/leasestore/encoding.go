@@ -13,8 +13,22 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// encode accepts only checked items, and the readers below accept only what Decode accepts, so none
-// can fail.
+// The store keeps each item in its protobuf encoding, and this file reads that encoding directly. Each field has a tag of one
+// byte. All fields here except the type then have a length and their content:
+//
+//	Item       one field for each attribute, sorted by name
+//	Attribute  the name, and then the value
+//	Value      the type, as a tag and one byte; for a string, number or binary, then the scalar, unless it is empty
+//
+// The file also builds sort keys, the strings by which an index orders its items. They are never persisted:
+//
+//	hash of the hash key (4 bytes) | hash key | 00 01 | range key | 00 01
+//
+// The hash spreads the items evenly over the segments of a parallel scan. Within a key, a zero byte becomes 00 ff. So the end
+// mark 00 01 sorts before any continuation, and a key sorts before the longer keys that begin with it.
+
+// encode returns the stored form of an item. It gets only checked items, so it can't fail. Likewise, decode and the methods of
+// names get only data that Decode accepts.
 func encode(item *pb.Item) []byte {
 	data, _ := proto.Marshal(item)
 	return data
@@ -60,8 +74,8 @@ func decodeScalar(data []byte, v *pb.Value) bool {
 	return len(scalar) > 0 && len(rest) == 0
 }
 
-// cutField splits off the first field of a message. The field must have a length and a tag of one
-// byte. Otherwise both results are nil.
+// cutField splits off the first field of a message, and returns the field's content. The field must have a tag of one byte, which
+// cutField ignores, and then a length. Otherwise both results are nil.
 func cutField(data []byte) (content, rest []byte) {
 	content, n := protowire.ConsumeBytes(data[min(1, len(data)):])
 	if n < 0 {
@@ -121,7 +135,8 @@ func (n names) size(data []byte) (size int) {
 	return size
 }
 
-// hashes is the number of hash values. The top bit is free, so that every key has a successor.
+// hashes is the number of hash values. The top bit is free, so a sort key never begins with 0xff, and always has a successor. The
+// end of the last segment, hashes itself, also fits in four bytes.
 const hashes = 1 << 31
 
 func hashPrefix(hash uint64) string { return string(binary.BigEndian.AppendUint32(nil, uint32(hash))) }
@@ -131,6 +146,7 @@ func escaped(v *pb.Value) string { return strings.ReplaceAll(string(sortable(v))
 
 func sortPart(v *pb.Value) string { return escaped(v) + "\x00\x01" }
 
+// partition returns the prefix of all sort keys with the hash key v.
 func partition(v *pb.Value) string { return hashPrefix(xxhash.Sum64(v.Scalar)%hashes) + sortPart(v) }
 
 // successor returns the first string after all strings that start with prefix.

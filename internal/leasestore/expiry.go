@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// One call of Expire looks at items of sweepWork, which are about 1,000 leases, and deletes at most
-	// sweepDeletions of them (L3).
+	// A sweep is a pass over all tables with a time to live. One call of Expire continues it for at most sweepWork units of work,
+	// which is about 1,000 leases, and deletes at most sweepDeletions items (L3).
 	sweepWork      = 4 << 20
 	sweepDeletions = 100
 
@@ -59,6 +59,7 @@ func (s *Store) Expire(nowMs int64) (changes []*pb.LeaseChange, more bool) {
 				expired = append(expired, e.row)
 			}
 			more = len(changes)+len(expired) == sweepDeletions
+			// At either limit, remember where to continue. A key plus a zero byte is the first string after that key.
 			if !c.spend(e.row.weight) || more {
 				s.sweep = Cursor{table: name, key: e.key + "\x00"}
 			}

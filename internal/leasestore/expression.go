@@ -134,6 +134,7 @@ func (c *call) compute(e *pb.Expression, item *pb.Value) (*pb.Value, *pb.LeaseFa
 	switch {
 	case f != nil:
 		return nil, f
+	// Arithmetic and list_append are charged extra, on top of reading their operands.
 	case !c.spend(16 * (valueWork + len(a.List) + len(b.List))):
 		return nil, c.overspent()
 	case a.Type != b.Type:
@@ -187,6 +188,10 @@ func (c *call) outcome(u *pb.ItemUpdate, item *pb.Value) (*pb.Value, *pb.LeaseFa
 
 // update returns a changed copy of v. The actions are sorted by path, and their first depth steps
 // lead from item to v. All operands and list indexes refer to the item before the update.
+//
+// Each round of the loop takes the actions that share their next step, and applies them to that child of v. The attributes of a
+// map are sorted too, so one pass merges the changed ones with the rest. A removed element of a list stays as nil until the end,
+// so that the other indexes remain valid.
 func (c *call) update(item, v *pb.Value, actions []*pb.ItemUpdate, depth int) (*pb.Value, *pb.LeaseFailure) {
 	if len(actions) > 0 && len(actions[0].Path.Steps) == depth {
 		if len(actions) > 1 {

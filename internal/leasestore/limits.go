@@ -48,12 +48,14 @@ const (
 	maxCallBytes       = 2 << 20 // of the encoded items that one call writes and returns
 	maxDefinitionBytes = 32 << 10
 	maxExpressionDepth = 512
-	valueWork          = 256
+	valueWork          = 256     // the work for one value, in addition to its bytes
 	maxItemWeight      = 4 << 20 // far below Limits.Work, so that every item can be updated
 
-	// Every item costs at least minItemCost, so a lease grows into room that it already owns.
+	// Every item counts as at least minItemCost bytes. So a lease can still grow a little, and be renewed, when the store is
+	// full.
 	minItemCost = 2 << 10
-	// A larger item or a definition may grow by smallGrowth per write into a reserve of 1/reserveShare of a limit.
+	// For the same reason, a larger item or a definition may grow by smallGrowth bytes per write even at a limit. All such growth
+	// together may exceed the limit by 1/reserveShare.
 	smallGrowth  = 512
 	reserveShare = 8
 

@@ -87,7 +87,9 @@ func sum(a, b []byte, sign int64) (*pb.Value, *pb.LeaseFailure) {
 	return &pb.Value{Type: pb.Value_TYPE_N, Scalar: text}, f
 }
 
-// sortableNumber returns bytes that sort in the order of the numbers.
+// sortableNumber returns bytes that sort in the order of the numbers. Zero is 0x80. A positive number is 0xc0, its exponent
+// shifted into 0 to 255, its digits, and a zero byte. A negative number has all those bytes inverted, so it sorts before zero,
+// and in reverse order of magnitude. The final byte makes -1.5 sort before -1.
 func sortableNumber(text []byte) []byte {
 	d, _ := parseDecimal(string(text))
 	if d.digits == "" {
@@ -102,7 +104,8 @@ func sortableNumber(text []byte) []byte {
 	return out
 }
 
-// numberSize counts one byte for the exponent, one for each digit in base 100, and one for a minus.
+// numberSize returns the bytes that DynamoDB counts for a number: one for the exponent, one for each digit in base 100, and one
+// for a minus. Halving the exponents of the first and the last decimal digit gives their positions in base 100.
 func numberSize(text []byte) int {
 	d, _ := parseDecimal(string(text))
 	if d.digits == "" {

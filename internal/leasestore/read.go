@@ -90,7 +90,7 @@ func (c *call) page(x *index, q *pb.SearchItems, keys span, read names, out *pb.
 	pageBytes, full := 0, false
 	visit := func(e entry) bool {
 		if !keys.has(e.key) {
-			return e.key == keys.to // A backward walk can start there.
+			return e.key == keys.to // a backward walk can start at this excluded bound, and must go on
 		}
 		data, size := e.row.data, e.row.size
 		if !x.All {
@@ -128,6 +128,8 @@ func (c *call) page(x *index, q *pb.SearchItems, keys span, read names, out *pb.
 	} else {
 		x.entries.AscendGreaterOrEqual(entry{key: keys.from}, visit)
 	}
+	// A page that has run out of budget simply ends early. That is an error only before its first item, because the client could
+	// then make no progress.
 	if last == nil {
 		return c.overspent()
 	}

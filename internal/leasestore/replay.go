@@ -72,6 +72,8 @@ func (s *Store) applyItem(change *pb.LeaseChange, item *pb.Item, put bool) error
 		return errors.New("an item of the lease store has no valid key")
 	}
 	t := s.tables[change.Table.Name]
+	// A replay can start in the middle of the ledger, or miss lost entries. So each change names its table's identity, which is
+	// enough to create the table. That also drops any other table of the same name.
 	if !t.is(change.Table) {
 		t = redefine(nil, change.Table, math.MaxInt64)
 		s.putTable(t)
@@ -94,6 +96,9 @@ type Cursor struct {
 // Dump returns the next changes that write the store again, and advances c. They fit a LeaseEntry of
 // maxBytes, unless there is only one. The caller must append the changes of Dump and Execute in the
 // order of the calls.
+//
+// A dump has the tokens first, and then each table by name, with its definition before its items. Calls of Execute may come
+// between its steps: whatever they change behind the cursor is in the ledger through their own changes.
 func (s *Store) Dump(c *Cursor, maxBytes int) (changes []*pb.LeaseChange, done bool) {
 	fits := true
 	emit := func(change *pb.LeaseChange, next Cursor) bool {

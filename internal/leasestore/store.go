@@ -1,5 +1,12 @@
-// Package leasestore holds the tables in which Kinesis consumers keep leases and checkpoints, with
-// DynamoDB's semantics. It has no I/O, clock or goroutine. See DESIGN.md.
+// Package leasestore holds the tables in which Kinesis consumers keep leases and checkpoints, with DynamoDB's semantics and error
+// texts. It has no I/O, clock or goroutine.
+//
+// A Store lives in memory. Store.Execute serves a request and returns its changes, which the caller appends to the ledger, a
+// replicated changelog. After a failover, Store.Apply replays the ledger. To compact the ledger, the caller appends the whole
+// state again with Store.Dump.
+//
+// One store serves all clients, so each call has a budget of work, an estimate of its CPU time in bytes (see Limits.Work). A
+// token is the idempotency token of a transaction. Labels such as L1 name the invariants in DESIGN.md.
 package leasestore
 
 import (
@@ -72,6 +79,7 @@ func (s *Store) Execute(request *pb.LeaseRequest, nowMs int64) (*pb.LeaseRespons
 	default:
 		f = malformed("request")
 	}
+	// DynamoDB's operations on backups have their own error for a missing table.
 	if request.GetBackups() && f.GetCode() == codeNotFound {
 		f = fail("TableNotFoundException", "Table not found: %s", cmp.Or(request.GetDescribeTable(), request.GetUpdateTable().GetName()))
 	}
@@ -81,7 +89,8 @@ func (s *Store) Execute(request *pb.LeaseRequest, nowMs int64) (*pb.LeaseRespons
 	return out, changes
 }
 
-// checkCopies lets only its mirror change a copied table, and lets a mirror change no table of clients (M5).
+// checkCopies protects the tables that a mirror copies from another site. Only that mirror may change such a table, and a mirror
+// may change no table that belongs to clients (M5). Shardstream's own tables are exempt, because mirrors keep their state there.
 func (s *Store) checkCopies(request *pb.LeaseRequest) *pb.LeaseFailure {
 	check := func(name string) *pb.LeaseFailure {
 		switch t := s.tables[name]; {
@@ -182,7 +191,8 @@ func (s *Store) updateTable(u *pb.UpdateTable, out *pb.LeaseResponse) ([]*pb.Lea
 	return s.define(def, out)
 }
 
-// indexOf returns the name of the index that a setting belongs to, or "".
+// indexOf returns the name of the index that a setting belongs to, or "". The key of such a setting ends with a slash and that
+// name.
 func indexOf(setting string) string {
 	_, index, _ := strings.Cut(setting, "/")
 	return index
@@ -206,6 +216,8 @@ func (s *Store) define(def *pb.Table, out *pb.LeaseResponse) ([]*pb.LeaseChange,
 	if old != nil {
 		before = old.used
 	}
+	// A change of the indexes rebuilds the table. The rebuild stops early once the table is above both its limit and its previous
+	// size, which leaves t incomplete.
 	t := redefine(old, def, max(before.bytes, s.limits.TableBytes))
 	growth := t.used.minus(before)
 	if f := s.admit(def.Name, before, growth, growth, growth.bytes <= smallGrowth); f != nil {
@@ -217,7 +229,8 @@ func (s *Store) define(def *pb.Table, out *pb.LeaseResponse) ([]*pb.LeaseChange,
 	return []*pb.LeaseChange{tableChange(t)}, nil
 }
 
-// admit checks the growth of one table, and the total growth of the store.
+// admit checks a change against the limits. table is what the table of that name holds, growth is how much it grows, and total is
+// how much the whole store grows. useReserve allows the reserve for small growth (see smallGrowth).
 func (s *Store) admit(name string, table, growth, total usage, useReserve bool) *pb.LeaseFailure {
 	if strings.HasPrefix(name, OwnPrefix) {
 		total = usage{}

@@ -72,7 +72,7 @@ func definitionCost(def *pb.Table) int64 {
 	for _, x := range def.Indexes {
 		texts += len(x.Included)
 	}
-	// The indexes can keep the texts of an earlier, equal definition.
+	// The definition counts several times, because the indexes can keep the strings of an earlier, equal definition alive.
 	return int64(3*proto.Size(def) + entryOverhead*texts + indexOverhead*(1+len(def.Indexes)))
 }
 
@@ -156,6 +156,7 @@ func (t *table) replace(old, next *row) usage {
 	for i, x := range t.indexes {
 		x.size += x.sizeOf(i, next) - x.sizeOf(i, old)
 	}
+	// If no key changes, as when a lease is renewed, overwrite the row that the trees point to, and leave the trees alone.
 	if old != nil && next != nil && slices.Equal(old.keys, next.keys) {
 		next.keys = old.keys // The trees share these strings.
 		*old = *next

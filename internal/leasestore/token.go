@@ -11,7 +11,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// token remembers a successful transaction.
+// token remembers a successful transaction by its ClientRequestToken, so that a retry has no effect. digest is the hash of the
+// request, and tells a retry from another request with the same token.
 type token struct {
 	name      string
 	digest    []byte
@@ -20,7 +21,7 @@ type token struct {
 
 func (t *token) expired(nowMs int64) bool { return nowMs-t.writtenMs >= tokenLifeMs }
 
-// newToken returns the token to store if the request succeeds, or reports that it is a repeat.
+// newToken returns the token to store if the request succeeds, or reports that the request is a retry.
 func (s *Store) newToken(w *pb.WriteItems, nowMs int64) (t *token, repeat bool, f *pb.LeaseFailure) {
 	if w.Token == "" {
 		return nil, false, nil
@@ -37,13 +38,15 @@ func (s *Store) newToken(w *pb.WriteItems, nowMs int64) (t *token, repeat bool, 
 		}
 		return nil, true, f
 	}
+	// A full store has room if its oldest token has expired, because the write then calls expireTokens.
 	if oldest, ok := s.byAge.Min(); s.tokens.Len() >= s.limits.Tokens && (!ok || !oldest.expired(nowMs)) {
 		return nil, false, exceeded("ThrottlingException", "%d transactions with a token in 10 minutes", s.limits.Tokens)
 	}
 	return t, false, nil
 }
 
-// expireTokens deletes a few expired tokens. Each write calls it, so they go faster than they come.
+// expireTokens deletes a few expired tokens. Each successful write calls it and adds at most one token, so expired tokens go
+// faster than new ones come.
 func (s *Store) expireTokens(nowMs int64) (changes []*pb.LeaseChange) {
 	for range 4 {
 		t, ok := s.byAge.Min()

@@ -80,8 +80,9 @@ func (s *Store) write(c *call, w *pb.WriteItems, nowMs int64, out *pb.LeaseRespo
 	return changes, nil
 }
 
-// locateAll returns a plan for each write. In a transaction, the first key that does not fit its schema
-// is a reason to cancel, and every other fault fails the request as a whole.
+// locateAll returns a plan for each write. In a transaction, a key that does not fit its schema cancels the transaction, with a
+// reason for each write. Only the first such key is reported there, so later ones get an empty plan. Every other fault fails the
+// request as a whole.
 func (s *Store) locateAll(w *pb.WriteItems) ([]*plan, *pb.LeaseFailure) {
 	plans, canceled := make([]*plan, len(w.Writes)), false
 	for i, write := range w.Writes {
@@ -185,14 +186,15 @@ func (c *call) updatedItem(p *plan, old *pb.Item) (*pb.Item, *pb.LeaseFailure) {
 	if f != nil {
 		return nil, f
 	}
-	// An item that is older than an index may have an invalid key, and must stay writable.
+	// Check only the index keys that the update changes. An item that is older than an index may have an invalid key for that
+	// index, and must stay writable.
 	changed := func(name string) *pb.Value {
 		if v := Get(next.Map, name); !equal(v, Get(old, name)) {
 			return v
 		}
 		return nil
 	}
-	// A valid value at a valid path can be nested too deeply.
+	// Check the whole item again, because a valid value at a valid path can be nested too deeply.
 	return next.Map, cmp.Or(c.checkItem(next.Map, 0), p.table.checkIndexKeys(p.WriteItem, changed))
 }
 
@@ -230,7 +232,7 @@ func (s *Store) admitPlans(plans []*plan) *pb.LeaseFailure {
 		growth := p.next.usage().minus(p.old.usage())
 		total = total.plus(growth)
 		byTable[p.table] = byTable[p.table].plus(growth)
-		small = small && growth.bytes <= smallGrowth // A new item always costs more.
+		small = small && growth.bytes <= smallGrowth // never true for a new item, which costs minItemCost
 	}
 	for _, p := range plans {
 		if f := s.admit(p.table.def.Name, p.table.used, byTable[p.table], total, small); f != nil {

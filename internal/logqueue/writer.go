@@ -63,6 +63,7 @@ func (w *Writer) Write(line []byte) (int, error) {
 	if began.Sub(w.periodStart) >= waitPeriod {
 		w.periodStart, w.waited = began, 0
 	}
+	// Wait for the line to be written only if the destination has kept up so far. Behind a backlog, only queue it.
 	var timeout time.Duration
 	if w.queue.isEmpty() {
 		timeout = maxWait - w.waited

@@ -1,4 +1,10 @@
 // Package membudget divides a process's memory among its requests.
+//
+// A Budget is a number of bytes, which callers reserve before they allocate. Each owner, such as an access key, uses it through a
+// Share, so that no owner can take all of it. A share can be divided into parts, such as one for each stream, and a part into
+// subparts. None of these has a fixed size: what each may take depends on what is free at the moment.
+//
+// The package also finds the process's memory limit (limit.go), and tunes the garbage collector (heap.go).
 package membudget
 
 import (
@@ -75,11 +81,13 @@ func (s Share) Has(n int64) bool {
 	return s.hasLocked(n)
 }
 
+// hasLocked reports whether s may take n bytes now. It may overtake the waiting callers only if it would go before them all.
 func (s Share) hasLocked(n int64) bool {
 	next, queue := s.budget.nextLocked()
 	return (queue == nil || s.precedesLocked(next)) && s.fitsLocked(n) && !s.isPartFullLocked()
 }
 
+// precedesLocked reports whether s goes before other. It compares what their owners hold, then their parts, then their subparts.
 func (s Share) precedesLocked(other Share) bool {
 	if held, otherHeld := s.heldLocked(), other.heldLocked(); held != otherHeld {
 		return held < otherHeld
@@ -174,6 +182,7 @@ func (b *Budget) nextLocked() (next Share, queue *list.List) {
 func (b *Budget) wakeLocked() {
 	for s, queue := b.nextLocked(); queue != nil; s, queue = b.nextLocked() {
 		w := queue.Front().Value.(*budgetWaiter)
+		// Nobody overtakes the first waiter, or small requests could starve a large one.
 		if !s.fitsLocked(w.n) {
 			return
 		}

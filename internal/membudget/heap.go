@@ -26,7 +26,8 @@ type gcSetting struct {
 	percent int
 }
 
-// adjustCollector runs again after each garbage collection.
+// adjustCollector sets the collector's percentage for the current live heap. It runs again after each garbage collection, as the
+// cleanup of an object that is garbage from the start.
 func adjustCollector(s gcSetting) {
 	percent := gcPercent(s.minHeap, LiveMemory())
 	if percent != s.percent { // each change stops all goroutines
@@ -37,6 +38,7 @@ func adjustCollector(s gcSetting) {
 	runtime.AddCleanup(garbage, adjustCollector, s)
 }
 
+// gcPercent returns the GOGC with which a heap of live bytes grows to about minHeap before the next collection.
 func gcPercent(minHeap, live int64) int {
 	growth := minHeap/max(live, 1) - 1
 	return int(min(max(100*growth, defaultGCPercent), maxGCPercent))

@@ -40,6 +40,7 @@ var ProcessLimits = sync.OnceValue(func() Limits {
 func readLimits(root fs.FS, heapLimit int64) Limits {
 	configured := cgroupLimit(root)
 	if heapLimit < Unlimited {
+		// GOMEMLIMIT covers only the runtime's heapShare. Derive the whole process's limit from it, rounded up to whole MiB.
 		configured = min(configured, int64(math.Ceil(float64(heapLimit)/heapShare/(1<<20)))<<20)
 	}
 	ramKiB := readLimit(root, "proc/meminfo", "MemTotal:")
@@ -59,6 +60,7 @@ func cgroupLimit(root fs.FS) int64 {
 	limit := int64(Unlimited)
 	groups, _ := fs.ReadFile(root, "proc/self/cgroup") // other systems have no such file
 	for line := range strings.Lines(string(groups)) {
+		// A line is ID:CONTROLLERS:PATH. In version 2, the list of controllers is empty.
 		_, rest, _ := strings.Cut(strings.TrimSpace(line), ":")
 		controllers, group, _ := strings.Cut(rest, ":")
 		mount, labels := "sys/fs/cgroup", cgroupV2

@@ -55,8 +55,14 @@ func (s Share) isPartFullLocked() bool {
 }
 
 // usageLocked returns how many bytes a share or a part holds, and how many more it can take. The rest is negative for a full
-// part. A part is full if its parent is. It is also full if the parent holds more than shareFactor times the parent's rest,
-// and would also do so if each of its parts held as much as this part.
+// part.
+//
+// A part is full if its parent is. Otherwise it may grow as long as one of these is true:
+//   - The parent holds at most shareFactor times its own rest, so the parent's last quarter is still free.
+//   - That would be so if each of the parent's parts held as much as this one. This opens the last quarter to small parts.
+//
+// For example, let a share have room for 100 bytes. A lone part is full above 75. If it holds 76, a second part can still grow
+// until it holds about 14.
 func (s Share) usageLocked() (held, rest int64) {
 	if !s.isPart() {
 		return s.ownerUsageLocked()
@@ -67,11 +73,16 @@ func (s Share) usageLocked() (held, rest int64) {
 		return held, parentRest
 	}
 	parts := s.budget.mu.parts[s.parent()].parts
+	// Each line solves one of the two conditions for the x more bytes at which it ends:
+	//
+	//	parentHeld + x   = shareFactor * (parentRest - x)
+	//	parts * (held+x) = shareFactor * (parentRest - x)
 	untilLastQuarter := (shareFactor*parentRest - parentHeld) / (shareFactor + 1)
 	untilEqualPart := (shareFactor*parentRest - parts*held) / (shareFactor + parts)
 	return held, max(untilLastQuarter, untilEqualPart)
 }
 
+// ownerUsageLocked is usageLocked for a whole share. An owner can grow to three quarters of what the other owners leave.
 func (s Share) ownerUsageLocked() (held, rest int64) {
 	used := s.budget.mu.used
 	free := s.budget.Size - used

@@ -51,6 +51,9 @@ func (c *Cache[K, V]) Get(ctx context.Context, key K, compute func(ctx context.C
 }
 
 // entry returns the entry of a key, and adds it if necessary.
+//
+// It may evict an entry whose computation is running. That is harmless: the callers that have the entry still get its result, and
+// a later caller computes the key again in a new entry.
 func (c *Cache[K, V]) entry(key K) *entry[V] {
 	c.mu.Lock()
 	defer c.mu.Unlock()

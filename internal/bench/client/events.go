@@ -68,6 +68,8 @@ const maxEvent = 20 << 20
 // when the stream ends normally, and an error if the server sends an exception.
 func (e *Events) Next() ([]byte, error) {
 	for {
+		// A frame has its total length, the length of its headers and a checksum, in four bytes each. Then come the headers, the
+		// payload, and another checksum of four bytes. So an empty frame has 16 bytes. The checksums are not verified.
 		var prelude [12]byte
 		if _, err := io.ReadFull(e.r, prelude[:]); err != nil {
 			return nil, err

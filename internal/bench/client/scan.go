@@ -12,6 +12,7 @@ import (
 // read the records.
 func AllStored(body []byte) bool {
 	key := []byte(`"FailedRecordCount"`)
+	// The field comes either before the records or after them, so two short searches avoid a pass over the whole body.
 	i := bytes.Index(body[:min(len(body), 128)], key)
 	if i < 0 {
 		i = bytes.LastIndex(body, key)

@@ -28,6 +28,7 @@ func (s *State) Apply(index uint64, c *pb.Command) (*State, *pb.CommandResult) {
 	return d.finish(), res
 }
 
+// apply makes the checks that several commands share, and then calls the command's handler.
 func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 	if init := c.GetInitCluster(); init != nil {
 		return d.initCluster(init)
@@ -134,6 +135,7 @@ func (d *draft) apply(c *pb.Command) *pb.CommandResult {
 	case *pb.Command_RemoveBroker:
 		return d.removeBroker(op.RemoveBroker)
 	case *pb.Command_Rebalance:
+		// ResumeDeliveries explains why that command has the form of a Rebalance.
 		if op.Rebalance.GetSinceMs() == resumeSinceMs {
 			return d.resumeDeliveries()
 		}
@@ -232,6 +234,7 @@ func wrongState(s *pb.Stream) *pb.CommandResult {
 	return res
 }
 
+// figures adds the current value and the limit to a refusal, so that the caller can word its own error message.
 func figures(res *pb.CommandResult, current, limit uint64) *pb.CommandResult {
 	res.Current, res.Limit = current, limit
 	return res

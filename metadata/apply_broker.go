@@ -82,8 +82,10 @@ func (d *draft) registerBroker(c *pb.RegisterBroker) *pb.CommandResult {
 	return &pb.CommandResult{Incarnation: renewed.GetIncarnation()}
 }
 
-// sameDisk reports whether a registration comes from the previously registered
-// disk, and that disk was not rolled back.
+// sameDisk reports whether a registration comes from the previously registered disk, and that disk was not rolled back to a
+// snapshot. A disk that was rolled back has an older incarnation than the metadata, or its journal (the broker's write-ahead log)
+// ends before the frame that noteFrames has recorded. Below FeatureIncarnation, a disk may have stored no incarnation, so its id
+// alone decides.
 func sameDisk(old *pb.Broker, c *pb.RegisterBroker) bool {
 	if old.GetIncarnation() == 0 { // a restore has named the broker, and could not know its disk
 		return true
@@ -128,6 +130,7 @@ func (d *draft) void(sh *pb.Shard, node string) {
 		case r.GetNodeId() != node:
 			kept = append(kept, r)
 			continue
+		// A replica outside the in-sync set is simply dropped.
 		case !slices.Contains(sh.GetInSync(), r.GetId()):
 		case AboveMinInSync(sh):
 			sh.InSync = without(sh.GetInSync(), r.GetId())

@@ -15,6 +15,12 @@ import (
 // which is the offset of the next record to deliver. A gateway, the worker, first plans a round here: a range
 // of offsets from each cursor on. It then writes those records, and finishes the round, which moves the cursors.
 // Another gateway can claim an unfinished round. That begins a new attempt, which writes the same ranges.
+//
+// A channel's number of finished rounds is Rounds, so the only round that can be planned is Rounds+1. A redelivery
+// (redelivery.go) uses the same rounds to retry the records that the channel has stored as dead letters.
+//
+// changeChannel passes a private copy of the channel to the functions that apply one change. They edit that copy, and return nil
+// for success, including a repeat, or else a refusal.
 
 // DecodingKeyVersion is the first ChannelRound.key_version whose rounds decompress gzip and omit resent KPL aggregates.
 const DecodingKeyVersion = 3
@@ -29,7 +35,8 @@ const (
 	roundsSkipped = 1 << 32
 )
 
-// createChannel returns the channel's creation time in the result's field current.
+// createChannel returns the channel's creation time in the result's field current. The proposer chooses the id, so a channel that
+// has the id already means a repeat. A command with a reason creates the channel as FAILED.
 func (d *draft) createChannel(c *pb.CreateChannel) *pb.CommandResult {
 	s, asked := d.Stream(c.GetStreamId()), c.GetChannel()
 	if old := ChannelByID(s, asked.GetId()); old != nil {
@@ -52,7 +59,8 @@ func (d *draft) createChannel(c *pb.CreateChannel) *pb.CommandResult {
 		return sh == nil || !IsListed(sh) || cursor.GetOffset() == 0
 	})
 	for n, cursor := range made.Cursors {
-		// The gateway has located the cursor in a previous cluster.
+		// A shard's recoveries only grow, so the gateway must have computed such a cursor in a cluster that this one has
+		// replaced.
 		if int(cursor.GetRecoveries()) > len(d.Shard(s.GetId(), n).GetRecoveries()) {
 			return refuse(stream.Stale, "a cursor names a recovery that its shard did not have")
 		}
@@ -65,6 +73,8 @@ func (d *draft) createChannel(c *pb.CreateChannel) *pb.CommandResult {
 	return &pb.CommandResult{StreamId: s.GetId(), Current: uint64(d.now)}
 }
 
+// checkChannel refuses an invalid new channel. Ids and names are unique in the whole cluster. With LikeAws, AWS's stricter rules
+// apply too: the stream must be on-demand, and can have only one channel to S3 and one to an Iceberg table.
 func (d *draft) checkChannel(s *pb.Stream, c *pb.CreateChannel) *pb.CommandResult {
 	asked := c.GetChannel()
 	var count uint64
@@ -130,6 +140,8 @@ func (d *draft) changeChannel(c *pb.ChangeChannel) *pb.CommandResult {
 			ch.Error = mended(ch.GetError())
 		}
 	case *pb.ChangeChannel_Fail:
+		// A gateway can name the status and the round count that it saw when it failed. If either has changed, another gateway
+		// has succeeded meanwhile, and the failure is outdated.
 		from := change.Fail.GetFrom()
 		hasMovedOn := from != ch.GetStatus() || change.Fail.GetRounds() != ch.GetRounds()
 		overtaken := from != pb.ChannelStatus_CHANNEL_STATUS_UNKNOWN && hasMovedOn
@@ -167,7 +179,8 @@ func isDeliveryStep(c *pb.ChangeChannel) bool {
 	return c.GetPlan() != nil || c.GetClaim() != nil || c.GetFinish() != nil || c.GetFail() != nil
 }
 
-// gatewayLevel returns the feature level below which a gateway would deliver a channel wrongly.
+// gatewayLevel returns the feature level below which a gateway would deliver a channel wrongly, because it lacks the round's key
+// version or the support for schema updates. The key version names the rules that turn a round's ranges into objects.
 func gatewayLevel(ch *pb.Channel) uint32 {
 	switch {
 	case decodes(ch.GetRound()):
@@ -195,6 +208,8 @@ func (d *draft) putChannel(id uint64, ch *pb.Channel) {
 	}
 }
 
+// updateChannel applies an update to an ACTIVE channel. In any other status, it accepts only an update that changes nothing,
+// which is a repeat. A new table must have the next schema version, so that concurrent updates can't overwrite each other.
 func updateChannel(s *pb.Stream, ch *pb.Channel, c *pb.ChannelUpdate) *pb.CommandResult {
 	if t, newest := c.GetTable(), NewestTable(ch); t != nil {
 		switch {
@@ -215,7 +230,9 @@ func updateChannel(s *pb.Stream, ch *pb.Channel, c *pb.ChannelUpdate) *pb.Comman
 	return nil
 }
 
-// planRound accepts only ranges that continue exactly at the cursors (D2).
+// planRound stores the next round. It accepts only ranges that continue exactly at the cursors, so that no record is skipped or
+// planned twice (D2). A range must also name the shard's current number of recoveries, because a later recovery may have given
+// its offsets to other records.
 func (d *draft) planRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelPlan) *pb.CommandResult {
 	round, old := c.GetRound(), ch.GetRound()
 	switch {
@@ -260,13 +277,18 @@ func (d *draft) planRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelPlan) *pb.C
 	return nil
 }
 
-// continuesAt reports whether a channel's next range of a shard may begin at an offset.
+// continuesAt reports whether a channel's next range of a shard may begin at an offset. The first range of a former standby may
+// begin after the cursor, because the records at the cursor may have expired while the standby waited.
 func continuesAt(ch *pb.Channel, sh *pb.Shard, offset uint64) bool {
 	start := ChannelStart(ch, sh)
 	return offset == start || (offset > start && hasNotBegun(ch, sh))
 }
 
 // assignRound lets a worker renew or take over the claim on the planned round, and report an error or a warning.
+//
+// The attempt number works as a compare-and-set: of two workers that take over the same attempt, only the first succeeds. A
+// worker that has missed the response to its own takeover still names the previous attempt, and is accepted too. Without a
+// planned round, the command only stores its error or warning.
 func (d *draft) assignRound(ch *pb.Channel, c *pb.ChannelClaim) *pb.CommandResult {
 	round := ch.GetRound()
 	holds := round != nil && round.GetWorker() == c.GetWorker()
@@ -297,6 +319,8 @@ func (d *draft) assignRound(ch *pb.Channel, c *pb.ChannelClaim) *pb.CommandResul
 	return nil
 }
 
+// finishRound moves the cursors to the ends of the planned ranges. It accepts any attempt, because all attempts write the same
+// ranges. It skips shards that have expired meanwhile, whose cursors expireCursors has dropped.
 func (d *draft) finishRound(s *pb.Stream, ch *pb.Channel, c *pb.ChannelFinish) *pb.CommandResult {
 	switch {
 	case c.GetNumber() <= ch.GetRounds():
@@ -389,7 +413,7 @@ func sumOfTotals(old, t *pb.ChannelTotals) *pb.ChannelTotals {
 	}
 }
 
-// mended returns the last error without its failures in a row.
+// mended returns the last error with its count of consecutive failures reset to 0. The text and the time stay for display.
 func mended(e *pb.ChannelError) *pb.ChannelError {
 	if e == nil {
 		return nil
@@ -397,6 +421,7 @@ func mended(e *pb.ChannelError) *pb.ChannelError {
 	return &pb.ChannelError{AtMs: e.GetAtMs(), Text: e.GetText()}
 }
 
+// clip cuts a text to maxChannelText bytes. It drops a character that the cut has split, because protobuf refuses invalid UTF-8.
 func clip(text string) string {
 	return strings.ToValidUTF8(text[:min(len(text), maxChannelText)], "")
 }

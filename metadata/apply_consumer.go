@@ -7,9 +7,11 @@ import (
 	"shardstream/stream"
 )
 
-// This file applies the commands for a stream's registered (enhanced fan-out) consumers, and for resource
-// policies. A consumer's ARN has the second of its creation. Stream.next_consumer_ms keeps a new consumer
-// from getting the ARN of a removed one.
+// This file applies the commands for a stream's registered (enhanced fan-out) consumers, and for resource policies.
+//
+// A consumer's ARN consists of its name and the second of its creation. If a consumer were removed and registered again within
+// one second, the new consumer would get the same ARN. So a removal raises Stream.NextConsumerMs to the second after the removed
+// consumer's creation, and no new consumer gets an earlier creation time.
 
 func (d *draft) registerConsumer(c *pb.RegisterConsumer) *pb.CommandResult {
 	s := d.Stream(c.GetStreamId())

@@ -39,6 +39,7 @@ func (d *draft) vacate(sh *pb.Shard, node string) {
 	switch {
 	case led:
 		sh = d.editShard(sh.GetStreamId(), sh.GetNumber())
+		// Without a candidate, the shard goes offline and keeps its whole in-sync set.
 		if d.candidate(sh) != 0 {
 			shrink(sh, node)
 		}
@@ -85,6 +86,7 @@ func (d *draft) stopBroker(c *pb.StopBroker) *pb.CommandResult {
 	return &pb.CommandResult{Incarnation: c.GetIncarnation()}
 }
 
+// release is like vacate for a stopping broker. That broker still runs, so it keeps a leadership that no other broker can take.
 func (d *draft) release(sh *pb.Shard, node string) {
 	moves := false
 	if ReplicaByID(sh, sh.GetLeader()).GetNodeId() == node {

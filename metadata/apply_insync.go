@@ -16,6 +16,11 @@ func (d *draft) alterInSync(c *pb.AlterInSync) *pb.CommandResult {
 	return applyItems(c.GetChanges(), func(change *pb.InSyncChange) stream.Kind { return d.changeInSync(c.GetNodeId(), change) })
 }
 
+// changeInSync applies one request of a shard's leader, and returns 0 or the kind of the refusal. Besides a new in-sync set, the
+// leader can request one of three things:
+//   - Resign: a new election, because too few members are left with which the leader could compare its log.
+//   - Successor: a new epoch under a given member, because a follower has committed records that the leader lacks.
+//   - Retire: that such a follower outside the in-sync set is preserved as a last copy (last_copy.go).
 func (d *draft) changeInSync(node string, c *pb.InSyncChange) stream.Kind {
 	sh := d.Shard(c.GetStreamId(), c.GetShard())
 	switch {

@@ -10,6 +10,8 @@ import (
 // This file applies the controller's changes of single shards: their replication factors, leaders and replicas. Each
 // item names the version of its shard, and is refused if the shard has changed since the controller's plan.
 
+// setFactor sets a shard's replication factor, and its min-in-sync unless the command has 0 for that. It adds and drops no
+// replica: the controller does that with later commands.
 func (d *draft) setFactor(c *pb.FactorChange) stream.Kind {
 	sh, kind := d.shardAt(c.GetStreamId(), c.GetShard(), c.GetVersion())
 	if sh == nil {

@@ -14,8 +14,9 @@ import (
 // maxDemandPeaks limits the demand peaks per stream. withPeak drops the oldest.
 const maxDemandPeaks = 64
 
-// planList checks and plans the splits and merges that scale an on-demand
-// stream.
+// planList checks and plans the splits and merges that scale an on-demand stream. Each names open shards, and no shard may be
+// named twice, so all new shards are direct children. The limits apply only if the number of shards grows, so that a stream above
+// a limit can still shrink.
 func (s *State) planList(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandResult) {
 	if !c.GetOnDemand() {
 		return nil, refuse(stream.Invalid, "a list of splits and merges is for on-demand streams only")

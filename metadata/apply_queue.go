@@ -95,7 +95,9 @@ func WithSettings(q *pb.Queue, c *pb.SetQueue) *pb.Queue {
 	return q
 }
 
-// checkKind refuses a command for a ledger that only a stream accepts, and the reverse.
+// checkKind refuses a command that does not suit its target. Resharding, retention, consumers and UpdateStream are only for
+// ordinary streams, except for the update SetQueue, which is only for a queue's ledger. The lease store's ledger accepts none of
+// them. A command has one op, so at most one of the ids below is not 0.
 func (d *draft) checkKind(c *pb.Command) *pb.CommandResult {
 	id := cmp.Or(
 		c.GetReshard().GetStreamId(),

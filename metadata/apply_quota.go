@@ -7,6 +7,8 @@ import (
 	"shardstream/stream"
 )
 
+// A tenant owns the streams whose names match the patterns of its quota. A pattern is a name, or a prefix with a final "*".
+
 // maxQuotaBytes limits the size of all quotas. Every watcher receives them with each change.
 const maxQuotaBytes = 512 << 10
 
@@ -48,6 +50,8 @@ func (s *State) QuotaUse(q *pb.Quota) (streams, shards int) {
 		if e := s.entry(id.(uint64)); !IsDeleted(e.stream) && !IsLedger(e.stream) {
 			re := e.stream.GetReshard()
 			streams++
+			// During a reshard, e.open counts the parents, the intermediate (passing) shards and the children. Of these, only the
+			// larger of the two sets, parents or children, remains after the subtractions.
 			shards += e.open + len(e.stream.GetLedgers()) - len(re.GetPassing()) - min(len(re.GetParents()), len(re.GetChildren()))
 		}
 		return false

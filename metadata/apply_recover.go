@@ -7,8 +7,11 @@ import (
 	"shardstream/stream"
 )
 
-// rebalance records the start or the end of a rebalance. The controller plans
-// the moves.
+// rebalance records the start or the end of a rebalance. The controller plans the moves.
+//
+// RebalancingSinceMs also identifies the request. A new request raises it, and an end that names another value is ignored, so the
+// end of one rebalance can't cancel the next. An end with 0 ends any rebalance. Below FeatureGaps, a request during a running
+// rebalance changes nothing.
 func (d *draft) rebalance(c *pb.Rebalance) *pb.CommandResult {
 	switch since := d.cluster.GetRebalancingSinceMs(); {
 	case c.GetEnd() && since != 0 && (c.GetSinceMs() == 0 || c.GetSinceMs() == since):
@@ -26,6 +29,10 @@ func (d *draft) rebalance(c *pb.Rebalance) *pb.CommandResult {
 // acknowledges no record until enough replicas have it (I1). All other replica ids become invalid,
 // so no replica is cut below its high watermark (I7), and an operator can still search those
 // replicas for lost records.
+//
+// LostFrom is the end of the chosen replica, and LostTo is the highest end that any replica is known to have had. New records
+// reuse the offsets in between. Each range in Damage is corrupt inside the chosen replica, and becomes a hole. Recovery.Ended
+// lists the other replicas, so that their brokers set the data aside instead of deleting it.
 func (d *draft) recoverShard(c *pb.RecoverShard) *pb.CommandResult {
 	sh := d.Shard(c.GetStreamId(), c.GetShard())
 	if res := d.checkRecovery(sh, c); res != nil {
@@ -52,6 +59,7 @@ func (d *draft) recoverShard(c *pb.RecoverShard) *pb.CommandResult {
 			replicas = append(replicas, d.newReplica(node))
 		}
 	}
+	// In a successor cluster, LastInSync has the replicas of the previous cluster, which may have the lost records too.
 	if c.GetLostFrom() < c.GetLostTo() || len(c.GetDamage()) > 0 {
 		recovery.Ended = append(recovery.Ended, without(sh.GetLastInSync(), c.GetReplicaId())...)
 	}
@@ -104,6 +112,7 @@ func hasHole(cluster *pb.ClusterInfo, of *pb.Stream, sh *pb.Shard) bool {
 	})
 }
 
+// leavesHole reports whether a recovery has given up a range of offsets inside the log of the shard's current leader.
 func leavesHole(sh *pb.Shard, r *pb.Recovery) bool {
 	return !r.GetBehindEnd() && r.GetReplicaId() != 0 && r.GetReplicaId() == sh.GetLeader() && r.GetStart() < r.GetEnd()
 }

@@ -16,6 +16,8 @@ const maxShards = 10_000
 
 // reshard starts a reshard by creating the children. The parents keep taking
 // records while brokers create the children's replicas.
+//
+// The result's field current has the number of open shards before the reshard. A plan without new shards succeeds at once.
 func (d *draft) reshard(c *pb.Reshard) *pb.CommandResult {
 	plan, res := d.planReshard(c)
 	if res != nil {
@@ -63,6 +65,7 @@ func (d *draft) reshard(c *pb.Reshard) *pb.CommandResult {
 	return &pb.CommandResult{StreamId: s.GetId(), Current: current}
 }
 
+// recount updates the numbers of shards that count against the quota. The draft must own e.
 func (d *draft) recount(e *entry) {
 	d.open -= e.open
 	e.open = countOpen(e.stream, e.shards)
@@ -144,7 +147,8 @@ func (s *State) planSplit(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandRes
 	}
 	p := pieceOf(e.shard(c.GetShard()))
 	at := stream.HashKey{Hi: c.GetSplitAtHi(), Lo: c.GetSplitAtLo()}
-	// As on AWS, each child must get at least two hash keys.
+	// As on AWS, each child must get at least two hash keys, so Start+1 < at < End. The first test covers a range so small that
+	// Start+1 could wrap around.
 	if p.keys.End.Sub(p.keys.Start).Less(stream.HashKey{Lo: 2}) || !p.keys.Start.Next().Less(at) || !at.Less(p.keys.End) {
 		return nil, about(c.GetShard(), because(pb.Refusal_REFUSAL_SPLIT_POINT,
 			refuse(stream.Invalid, "%s can't be split at %v: its keys are %v to %v", stream.ShardName(p.number), at, p.keys.Start, p.keys.End)))
@@ -187,6 +191,8 @@ func notAdjacent(low, high *piece) *pb.CommandResult {
 		refuse(stream.Invalid, "%s does not begin where %s ends", stream.ShardName(high.number), stream.ShardName(low.number)))
 }
 
+// planCount checks and plans an UpdateShardCount. As on AWS, the target must be between half and twice the number of open shards.
+// Only commands in old Raft logs lack EqualRanges.
 func (s *State) planCount(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandResult) {
 	open := openPieces(e.shards)
 	current, target := uint64(len(open)), uint64(c.GetTargetCount())
@@ -261,11 +267,13 @@ func (s *State) checkShardQuota(more uint64) *pb.CommandResult {
 	return because(pb.Refusal_REFUSAL_SHARD_QUOTA, res)
 }
 
+// because adds the precise reason to a refusal, from which a gateway chooses the API's error.
 func because(why pb.Refusal, res *pb.CommandResult) *pb.CommandResult {
 	res.Refusal = why
 	return res
 }
 
+// about adds the number of the shard that a refusal concerns.
 func about(shard uint32, res *pb.CommandResult) *pb.CommandResult {
 	res.Shard = shard
 	return res

@@ -153,6 +153,7 @@ func (d *draft) endReshard(id uint64) {
 	first := len(e.shards) - len(re.GetChildren()) - len(re.GetPassing())
 	created := make(map[uint32]int64) // Unix ms, by shard number
 	closed := make(map[uint32]int64)
+	// Parents precede their children in the list, so created has the time of each intermediate parent when its child needs it.
 	for _, sh := range e.shards[first:] {
 		at := opened
 		for _, p := range sh.GetParents() {
@@ -164,6 +165,7 @@ func (d *draft) endReshard(id uint64) {
 		for _, p := range sh.GetParents() {
 			closed[p] = at - 1
 		}
+		// A command without mayJump never turns cluster time back, so the time can advance to the new shards' start.
 		if !d.mayJump {
 			d.now = max(d.now, at)
 		}

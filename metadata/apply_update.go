@@ -106,6 +106,8 @@ func (d *draft) endUpdate(c *pb.EndUpdate) *pb.CommandResult {
 	return &pb.CommandResult{StreamId: s.GetId()}
 }
 
+// setMode sets a stream's capacity mode and its warm throughput, which is the write rate that an on-demand stream must be ready
+// for. Only a change of the mode counts against the daily limit.
 func (d *draft) setMode(s *pb.Stream, c *pb.SetMode) (changed bool, refusal *pb.CommandResult) {
 	if res := checkDistribution(s.GetAutoDistribution(), c.GetMode()); res != nil {
 		return false, res
@@ -142,6 +144,7 @@ func (d *draft) setMode(s *pb.Stream, c *pb.SetMode) (changed bool, refusal *pb.
 	return true, nil
 }
 
+// setDistribution sets whether gateways choose the shards of a stream's records, instead of hashing their partition keys.
 func (d *draft) setDistribution(s *pb.Stream, auto bool) *pb.CommandResult {
 	if res := checkDistribution(auto, s.GetMode()); res != nil || auto == s.GetAutoDistribution() {
 		return res
@@ -181,6 +184,8 @@ func (d *draft) checkWarm(mode pb.StreamMode) *pb.CommandResult {
 	return because(pb.Refusal_REFUSAL_WARM_THROUGHPUT, refuse(stream.Invalid, "warm throughput requires an on-demand stream and a commitment"))
 }
 
+// startEncryption adds a data key, with which gateways encrypt new records. The metadata has the key only in wrapped (encrypted)
+// form. The previous keys are retired: they stay only to decrypt existing records.
 func (d *draft) startEncryption(s *pb.Stream, c *pb.StartEncryption) (changed bool, refusal *pb.CommandResult) {
 	if c.GetKeyId() == "" || len(c.GetWrapped()) == 0 {
 		return false, refuse(stream.Invalid, "encryption requires a key")
@@ -260,6 +265,8 @@ func (d *draft) noteChange(times []int64, limit uint32) ([]int64, *pb.CommandRes
 	return recent[max(0, len(recent)-notedChanges):], nil
 }
 
+// setCommitment enables or disables the commitment. A commitment has a minimum length, so a disabled one stays in force until
+// EarliestEndMs. Enabling it again before that time continues it, and starts no new minimum.
 func (d *draft) setCommitment(c *pb.SetCommitment) *pb.CommandResult {
 	old := d.cluster.GetCommitment()
 	var to *pb.Commitment
@@ -277,6 +284,7 @@ func (d *draft) setCommitment(c *pb.SetCommitment) *pb.CommandResult {
 	return &pb.CommandResult{}
 }
 
+// CommitmentInForce reports whether the commitment is enabled, or is disabled but has not reached its end.
 func CommitmentInForce(c *pb.ClusterInfo, nowMs int64) bool {
 	m := c.GetCommitment()
 	return m.GetEnabled() || nowMs < m.GetEndedMs()

@@ -8,12 +8,17 @@ import (
 	"shardstream/stream"
 )
 
-// The archive is tiered storage: a bucket to which shard leaders upload their records in chunks. This
-// file records which brokers can reach the bucket, and which offsets of each shard are in it.
+// The archive is tiered storage: a bucket to which shard leaders upload their records in chunks. This file records which brokers
+// can reach the bucket, and which offsets of each shard are in it.
 //
-//   - A span is a range of a shard's archived offsets that one cluster wrote in one era. A recovery of
-//     the shard begins a new era, because it can give old offsets to new records.
-//   - A stamp is a numbered marker that a broker records here, and then writes to the bucket.
+//   - A span is a range of a shard's archived offsets that one cluster wrote in one era (see Era). It stores only its end, and
+//     begins where the previous span ends, or at ShardArchive.Start. A recovery of the shard begins a new era, because it can
+//     give old offsets to new records.
+//   - The marker is an object in the bucket that is named after the archive's id. Unmarked means that no broker has stored it
+//     yet.
+//   - A stamp is a numbered note that a broker records here, and then writes to the bucket.
+//   - A shard's archive is unsure if the bucket may have more than the last span says (see successorArchive). The shard's leader
+//     must then look up the real end in the bucket, and report it with Found.
 
 // ArchivedEnd returns the offset below which all records of a shard are archived or expired.
 func ArchivedEnd(sh *pb.Shard) uint64 {
@@ -54,6 +59,9 @@ func (s *State) isMember(node string) bool {
 }
 
 // joinArchive records which archive a broker is configured with. An empty id means none.
+//
+// A broker that names no archive leaves the list of nodes, and one that names the cluster's archive joins it. Another archive
+// replaces the cluster's only if that is unused. Each call also drops the removed brokers from the list.
 func (d *draft) joinArchive(c *pb.JoinArchive) *pb.CommandResult {
 	if res := d.checkIncarnation(c.GetNodeId(), c.GetIncarnation()); res != nil {
 		return res
@@ -174,7 +182,9 @@ func (d *draft) archiveShards(c *pb.ArchiveShards) *pb.CommandResult {
 	return applyItems(c.GetChanges(), func(change *pb.ArchiveChange) stream.Kind { return d.archiveShard(c.GetNodeId(), change) })
 }
 
-// archiveShard checks the epoch, so every later leader has the change in its metadata before it leads (T1).
+// archiveShard records that a shard's leader has uploaded the offsets [From, To), and that the records below Start have expired.
+// It checks the epoch, so every later leader has the change in its metadata before it leads (T1). An unsure archive accepts only
+// a change with Found, and any other archive only a change without it.
 func (d *draft) archiveShard(node string, c *pb.ArchiveChange) stream.Kind {
 	sh := d.Shard(c.GetStreamId(), c.GetShard())
 	old := sh.GetArchive()
@@ -198,12 +208,14 @@ func (d *draft) archiveShard(node string, c *pb.ArchiveChange) stream.Kind {
 		span := &pb.ArchiveSpan{ClusterId: d.cluster.GetId(), Era: Era(sh), End: c.GetTo(), LastMs: max(c.GetLastMs(), ArchivedMs(sh))}
 		last := lastSpan(old)
 		continuesLast := last.GetClusterId() == span.ClusterId && last.GetEra() == span.Era
+		// Extend the last span instead of adding one. Found offsets were written by that span's cluster in that span's era.
 		if c.GetFound() || continuesLast {
 			span.ClusterId, span.Era = last.GetClusterId(), last.GetEra()
 			a.Spans = a.Spans[:len(a.Spans)-1]
 		}
 		a.Spans = append(a.Spans, span)
 	}
+	// Drop the spans that have expired entirely or are empty.
 	from := a.Start
 	a.Spans = slices.DeleteFunc(a.Spans, func(s *pb.ArchiveSpan) bool {
 		empty := s.GetEnd() <= from
@@ -228,6 +240,8 @@ func (d *draft) successorArchive(sh *pb.Shard, ledger bool, r SuccessorConfig) {
 	case ledger || d.cluster.GetArchive() == nil:
 		sh.Archive = nil
 	case !old.GetUnsure():
+		// This span is empty. It names the previous cluster and era, under which the leader must search the bucket for further
+		// chunks.
 		next := &pb.ArchiveSpan{ClusterId: d.before.cluster.GetId(), Era: Era(sh), End: ArchivedEnd(sh), LastMs: ArchivedMs(sh)}
 		spans := append(slices.Clip(old.GetSpans()), next)
 		sh.Archive = &pb.ShardArchive{Start: old.GetStart(), FirstMs: old.GetFirstMs(), Spans: spans, Unsure: true}

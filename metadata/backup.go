@@ -36,6 +36,10 @@ func BackupAge(n *pb.BackupNote, nowMs int64) time.Duration {
 }
 
 // noteBackup records the start or the outcome of a backup, or forgets its location.
+//
+// The notes are ordered by their last use, the newest first. A start leaves the previous outcome in the note, and a failure
+// leaves the time of the last complete backup. ByOlderRelease means that the backup command had a lower feature level than the
+// cluster.
 func (d *draft) noteBackup(c *pb.NoteBackup) *pb.CommandResult {
 	old := BackupNote(d.cluster, c.GetLocation())
 	switch {

@@ -13,9 +13,16 @@ import (
 	"shardstream/stream"
 )
 
-// The cluster can keep a deleted stream for a while. A kept stream has a Deletion, and is otherwise
-// an ordinary stream: its status stays, its shards are repaired, and its records expire. ClientDiff
-// hides it from gateways. DESIGN.md lists the steps.
+// The cluster can keep a deleted stream for a while, so that an operator can undelete it. A kept (soft-deleted) stream has a
+// Deletion, and is otherwise an ordinary stream: its status stays, its shards are repaired, and its records expire. The steps
+// are:
+//
+//   - DeleteStream sets the Deletion. Through ClientDiff, gateways see the stream as DELETING.
+//   - RemoveStream hides the stream: it renames it to deleted/NAME/ID, which frees the name. Gateways see the stream as gone.
+//   - UndeleteStream gives the stream a name again, or PurgeStream makes it DELETING, so that brokers delete its replicas. The
+//     purge is due when the cluster has run for Deletion.KeepMs, not counting gaps (time.go).
+//
+// A replaced stream is a kept stream whose name a mirror has taken (failback.go).
 
 // hiddenPrefix begins the name of a kept stream that has freed its own name.
 const hiddenPrefix = "deleted/"
@@ -167,10 +174,14 @@ func (d *draft) protectStream(c *pb.ProtectStream) *pb.CommandResult {
 
 // undeleteStream brings a kept stream back. It checks no quota, because the stream uses its disks
 // already, and an operator must be able to undo a mistake.
+//
+// Data keys and resource policies are tied to the stream's name, so a stream that has them can return only under that name. The
+// exception is a replaced stream, which unbindFromName prepares for another name. If a replaced stream returns under its own
+// name, the stream that has replaced it is deleted, and the consumers move back.
 func (d *draft) undeleteStream(c *pb.UndeleteStream) *pb.CommandResult {
 	s, name := d.Stream(c.GetStreamId()), c.GetName()
 	holder, renames := d.StreamByName(name), name != s.GetDeletion().GetName()
-	// A live stream needs the name of a replaced one, so another name is the only way to read both.
+	// The replacement normally keeps the name, so another name is the only way to read both streams.
 	unbinds := renames && s.GetDeletion().GetReplacement() != nil && d.AllHave(FeatureRenameReplaced)
 	switch {
 	case s != nil && s == holder && !IsDeleted(s): // the command is a repeat
@@ -207,6 +218,8 @@ const LockedPolicy = `{"Statement":{"Effect":"Deny","Principal":"*","Resource":"
 
 // unbindFromName prepares a replaced stream, which has no consumers, for another name. A Deny in its resource policy
 // would not match that name, so the stream stays locked until someone sets or deletes the policy.
+//
+// Each data key remembers the name under which it was wrapped, because unwrapping needs that name.
 func (d *draft) unbindFromName(id uint64) {
 	s := d.editStream(id)
 	if s.GetPolicy() != "" {
@@ -231,8 +244,11 @@ func hasPolicy(s *pb.Stream) bool {
 	return s.GetPolicy() != "" || slices.ContainsFunc(s.GetConsumers(), func(c *pb.Consumer) bool { return c.GetPolicy() != "" })
 }
 
-// purgeStream makes a kept stream DELETING. If the stream is not due, the command still succeeds:
-// a refused command would not record the gap that has made the controller think otherwise.
+// purgeStream makes a kept stream DELETING. With CaughtUpMirror, it first notes that the mirror which has replaced the stream has
+// caught up, which can shorten the keep time.
+//
+// With IfDue, a stream that is not due stays, but the command succeeds. The command's own time may reveal a gap that postpones
+// the purge, and a refusal would discard the record of that gap.
 func (d *draft) purgeStream(c *pb.PurgeStream) *pb.CommandResult {
 	s := d.Stream(c.GetStreamId())
 	if s != nil && !IsDeleted(s) {

@@ -12,6 +12,10 @@ import (
 
 // A delivery is a consumer that the cluster itself runs for a stream. This file has the list of their kinds, and the interfaces
 // against which the shared rules are written. Each kind implements them in its own file.
+//
+// The kinds are event source mappings, which invoke a function, queues, from which clients receive records, and channels, which
+// write to S3 or Iceberg. standby.go explains standbys and their counterparts. Where a method says that the caller must own a
+// stream, the stream must be a private copy, such as one from draft.editStream.
 
 // kinds has all kinds of delivery, in the order in which users see them.
 var kinds = []Kind{mappingKind, queueKind, channelKind}

@@ -11,6 +11,10 @@ import (
 
 // This file adapts channels, which deliver records to S3 or Iceberg, to the interfaces in delivery.go,
 // where the methods are documented. apply_channel.go explains rounds and cursors.
+//
+// A channel leaves marks at its destination, and Channel.Mark is the last one. If a gateway finds a later mark there, it
+// concludes that a copy of the cluster delivers to the same destination. So Mark is cleared wherever this cluster's own channel
+// may have left a later mark than the metadata knows.
 
 // KindChannel is the kind of a channel.
 const KindChannel = "channel"
@@ -59,7 +63,8 @@ func (c storedChannel) activated(listed []uint32) { c.UnreadShards = listed }
 
 func (c storedChannel) carriedTo(uint64) {
 	if c.GetRound() != nil {
-		c.Mark = nil // the dropped round may leave a later mark, which would look like that of a copy of the cluster
+		// The dropped round may still leave a later mark.
+		c.Mark = nil
 	}
 	c.Round = nil
 	c.Rounds += roundsSkipped
@@ -84,12 +89,13 @@ func (c storedChannel) restoredAs(id, label string) {
 	}
 }
 
-// ChannelStartsAtOldest is MappingStartsAtOldest for a channel.
+// ChannelStartsAtOldest reports whether the records that a shard lacks at a channel's cursor are no loss for the channel, because
+// they may have expired while it was a standby. A trim beyond the cursor of an activated channel is a loss (standby_losses.go).
 func ChannelStartsAtOldest(c *pb.Channel, sh *pb.Shard) bool {
 	return c.GetStandby() || (hasNotBegun(c, sh) && TrimmedOffset(sh) <= c.GetCursors()[sh.GetNumber()].GetOffset())
 }
 
-// hasNotBegun reports whether a channel that began as a standby has delivered nothing from a shard of that time.
+// hasNotBegun reports whether a channel is a standby, or has delivered nothing from a shard that existed at its activation.
 func hasNotBegun(c *pb.Channel, sh *pb.Shard) bool {
 	_, unread := slices.BinarySearch(c.GetUnreadShards(), sh.GetNumber())
 	return unread || c.GetStandby()
@@ -116,7 +122,7 @@ func (channelStore) size(s *pb.Stream) (size int) {
 	return size
 }
 
-// channelSize estimates a channel's encoded size, for the limit in mayGrow.
+// channelSize estimates a channel's encoded size, for the limit in mayGrow. See streamSize for the numbers.
 func channelSize(c *pb.Channel) int {
 	size := 256 + len(c.GetId()) + len(c.GetName()) + len(c.GetReason()) + len(c.GetLastObject()) + len(c.GetError().GetText())
 	size += tagsSize(c.GetTags()) + proto.Size(c.GetSettings()) + len(c.GetRound().GetWorker())

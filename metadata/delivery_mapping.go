@@ -81,6 +81,10 @@ func keepStandbyState(old, next *pb.Mapping) *pb.Mapping {
 
 // MappingStartsAtOldest reports whether the records that a shard no longer has are no loss for a mapping, because they may
 // have expired while it was a standby. c may be nil.
+//
+// That holds for a standby. It also holds for a former standby without a checkpoint in a mirrored shard, with two exceptions: the
+// mapping has its counterpart's position, and so owes the records from there on, or a trim has passed its start since the
+// promotion.
 func MappingStartsAtOldest(m *pb.Mapping, c *pb.MappingCheckpoint, sh *pb.Shard) bool {
 	notBegun := c.GetCursor() == nil && m.GetActivatedMs() != 0 && sh.GetMirrored()
 	located := m.GetFollowed() && IsListed(sh) // a standby stops following in a shard that has expired

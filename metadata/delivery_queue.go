@@ -60,8 +60,9 @@ func (q storedQueue) restoredAs(id, label string) {
 	q.ledger.Name, q.ledger.Queue.Name = LedgerName(id), label
 }
 
-// QueueStartsAtOldest is MappingStartsAtOldest for a queue that has not begun in a shard. It also holds for a queue from
-// the trim horizon, which has no stored start.
+// QueueStartsAtOldest reports whether a queue that has not begun in a shard starts at the shard's oldest record, so that earlier
+// records are no loss. That holds for a queue from the trim horizon, which has no stored start. It also holds for a current or
+// former standby, whose start may have expired while it waited, unless a trim has passed that start.
 func QueueStartsAtOldest(q *pb.Queue, sh *pb.Shard) bool {
 	if BeganAsStandby(q) {
 		return TrimmedOffset(sh) <= q.GetStarts()[sh.GetNumber()].GetOffset()

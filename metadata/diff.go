@@ -154,8 +154,10 @@ func (d *differ) addShard(shard *pb.Shard) {
 	e.Shards = append(e.Shards, shard)
 }
 
-// streamSize returns an upper estimate of a stream's encoded size. Computing
-// the exact size would cost as much as encoding.
+// streamSize returns an upper estimate of a stream's encoded size. Computing the exact size would cost as much as encoding.
+//
+// The numbers here and in the other size functions are allowances in bytes for the tags, lengths and numeric fields of a message
+// or a list element. mayGrow refuses commands by the result of streamSize, so a change of that result needs a feature level.
 func streamSize(s *pb.Stream) int {
 	re := s.GetReshard()
 	size := 128 + len(s.GetName()) + 5*(len(re.GetParents())+len(re.GetChildren())+len(re.GetPassing()))

@@ -9,7 +9,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// A channel's errors and the names of its unknown fields can quote records, and the Raft log keeps them after the channel is gone (I31).
+// A channel's errors and the names of its unknown fields can quote records, and the Raft log keeps them after the channel is
+// gone. They must not outlast the purge of their stream (I31), so package raftfsm rewrites its log with the functions of this
+// file.
 
 // ChannelIDs returns the ids of all channels, including those of soft-deleted streams.
 func (s *State) ChannelIDs() map[string]bool {
@@ -27,8 +29,9 @@ func (s *State) PurgedStreams() uint64 {
 	return max(s.cluster.GetNextStreamId(), 1) - 1 - uint64(s.names.Len())
 }
 
-// RedactCommand overwrites the texts in a command that can quote records, unless the command's channel is one of existing.
-// Each text keeps its size, so a replay accepts and refuses the same commands, and differs only in the channel that it later removes.
+// RedactCommand overwrites the texts in a command that can quote records, unless existing has the id of the command's channel.
+// Each text keeps its size, because Apply has size limits. So a replay accepts and refuses the same commands, and differs only in
+// the texts of a channel that a later command removes.
 func RedactCommand(c *pb.Command, existing map[string]bool) {
 	if created := c.GetCreateChannel().GetChannel(); created != nil && !existing[created.GetId()] {
 		created.Reason = redact(created.GetReason())
@@ -62,7 +65,7 @@ func withoutTexts(s *pb.Stream) *pb.Stream {
 	return s
 }
 
-// redact replaces each character with a placeholder of the same size, because clip cuts between characters.
+// redact replaces each character with a placeholder of the same size in UTF-8, so that clip cuts the result at the same length.
 func redact(text string) string {
 	bySize := [...]rune{1: '*', 2: '\u00b7', 3: '\u2022', 4: '\U0001f784'}
 	return strings.Map(func(r rune) rune { return bySize[utf8.RuneLen(r)] }, text)

@@ -13,6 +13,10 @@ import (
 // After a failover, an operator fences the first site's stream, so that it takes no puts, and replaces it with a
 // mirror of the second site. The replaced stream is deleted but kept, because it may have records that the second
 // site never got. An undelete can undo the replacement.
+//
+// The replaced stream's consumers move to the mirror as standbys. Its Deletion gets a Replacement, which has what an undo needs:
+// the mirror's stream id, and the consumers' positions in the replaced stream. Replacement.AwaitedMirror is set until the mirror
+// has caught up with its source. Until then, the long keep time of KeepReplaced applies.
 
 // ReplaceObstacle returns why no mirror may replace a stream, or "".
 func ReplaceObstacle(s *pb.Stream, keepsProtection bool) string {
@@ -61,6 +65,7 @@ func (d *draft) replaceStream(mirror *pb.Stream, n *pb.NewMirror) {
 	}
 	mirror.RetentionHours = max(mirror.GetRetentionHours(), old.GetRetentionHours())
 	isCurrent := func(k *pb.DataKey) bool { return k.GetId() == old.GetDataKey() }
+	// A mirror without a data key of its own inherits the current key, so the replacement does not end the encryption.
 	if i := slices.IndexFunc(old.GetDataKeys(), isCurrent); i >= 0 && mirror.GetDataKey() == 0 {
 		mirror.DataKey, mirror.DataKeys = old.GetDataKey(), []*pb.DataKey{old.GetDataKeys()[i]}
 	}

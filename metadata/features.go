@@ -11,6 +11,8 @@ import (
 // During a rolling upgrade, brokers of two releases work together. An older broker stops permanently at a
 // command that it does not know, and misapplies a command that has a field it does not know. So nobody
 // proposes such a command until all brokers have registered with the feature level that it needs.
+//
+// A hold (--hold-upgrade) makes an upgraded broker register with the previous level, so that a rollback stays possible.
 const (
 	// MinLevel is the feature level of the previous release. No broker or gateway serves below it, and a hold keeps it.
 	MinLevel = 16

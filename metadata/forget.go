@@ -14,6 +14,9 @@ import (
 // number below it belongs to a shard that has expired, and no number is used twice.
 // Children still name their forgotten parents, and Stream.forgotten_ms preserves the trim horizon, so
 // no API response changes.
+//
+// A lookup of a forgotten shard returns a stand-in: a placeholder that has only the shard's number, the state EXPIRED, and the
+// stream's ForgottenMs as its closing time.
 
 // ForgetAfter is how long the metadata keeps the details of an expired shard. They let readers that
 // were in the shard say what they have missed. No rule of safety depends on this time.
@@ -32,6 +35,7 @@ func (d *draft) forgetShards(c *pb.ForgetShards) *pb.CommandResult {
 	latest, mayGo := e.stream.GetForgottenMs(), e.forgettable()
 	for _, sh := range e.shards {
 		if mayGo(sh) && sh.GetClosedMs() < c.GetClosedBeforeMs() {
+			// At least 1, because a ForgottenMs of 0 means that the list has no gaps.
 			latest = max(latest, sh.GetClosedMs(), 1)
 		} else {
 			kept = append(kept, sh)
@@ -110,6 +114,9 @@ func FindShard(s *pb.Stream, shards []*pb.Shard, number uint32) *pb.Shard {
 }
 
 // MayBeCreatedAt reports whether a sequence number with this second of creation can belong to a shard of s.
+//
+// A forgotten shard has lost its creation time, so any second of the stream's life up to the stand-in's closing time passes. A
+// mirrored shard also has later seconds, because AWS renews that second about once a day, and so does a promotion.
 func MayBeCreatedAt(s *pb.Stream, sh *pb.Shard, second int64) bool {
 	if sh.GetForgotten() {
 		return s.GetCreatedMs()/1000 <= second && second <= sh.GetClosedMs()/1000

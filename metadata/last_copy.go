@@ -32,7 +32,8 @@ func LastCopy(sh *pb.Shard, id uint64) *pb.LastCopy {
 	return nil
 }
 
-// handOver begins a new epoch with the member that the leader has named.
+// handOver begins a new epoch with the member that the leader has named, if that member may lead. It raises the shard's version
+// in any case, because the leader learns the outcome by waiting for a newer version.
 func (d *draft) handOver(sh *pb.Shard, successor uint64) {
 	sh = d.editShard(sh.GetStreamId(), sh.GetNumber()) // after a refusal too, the leader waits for a new version
 	if d.rank(sh, ReplicaByID(sh, successor)) > 0 && d.CanElect(sh) {

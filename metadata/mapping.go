@@ -60,6 +60,9 @@ func MappingRuns(s *pb.Stream, m *pb.Mapping) bool {
 // MappingPosition returns the offset of a mapping's first unfinished record in a shard. c is nil if the
 // shard has no checkpoint. The offset is below the checkpoint if a recovery has since given finished
 // offsets to new records.
+//
+// A checkpoint counts only if it has the shard's creation time and the mapping's generation. Otherwise it describes an earlier
+// shard with the same number, and the mapping's stored start applies.
 func MappingPosition(m *pb.Mapping, c *pb.MappingCheckpoint, sh *pb.Shard) uint64 {
 	cursor := m.GetStarts()[sh.GetNumber()]
 	if c.GetCursor() != nil && c.GetShardCreatedMs() == sh.GetCreatedMs() && c.GetGeneration() == m.GetGeneration() {
@@ -73,7 +76,9 @@ func SameSourceAndFunction(a, b *pb.MappingSettings) bool {
 	return a.GetConsumer() == b.GetConsumer() && a.GetFunction() == b.GetFunction() && a.GetQualifier() == b.GetQualifier()
 }
 
-// putMapping returns the id of the other mapping as the detail of AlreadyExists.
+// putMapping creates, replaces or removes a mapping. The command's mapping must have the stored version plus one. A DELETING
+// mapping is removed by a put after its transition time. If another mapping would do the same work, the refusal has Kind
+// AlreadyExists, and that mapping's id as its detail.
 func (d *draft) putMapping(c *pb.PutMapping) *pb.CommandResult {
 	s, m := d.Stream(c.GetStreamId()), c.GetMapping()
 	old := MappingByID(s, m.GetId())

@@ -48,6 +48,8 @@ func (m *View) CopierOf(mirror, table string) *Stream {
 func SourceCreatedMs(second int64) int64 { return second*1000 + 999 }
 
 // checkMirror refuses a command that would make a mirror differ from its source.
+//
+// These are a client's reshard, a change of the retention period, and each update except those of shard metrics and encryption.
 func (d *draft) checkMirror(c *pb.Command) *pb.CommandResult {
 	id := c.GetSetRetention().GetStreamId()
 	if r := c.GetReshard(); !isForMirror(r) {
@@ -92,8 +94,9 @@ func (d *draft) attachMirror(s *pb.Stream, shards []*pb.Shard, n *pb.NewMirror) 
 	d.noteNumbers(s, shards)
 }
 
-// noteNumbers follows new shards in a stream that the caller may change. The numbers that a mirror's source
-// has skipped, or no longer lists, count as forgotten shards.
+// noteNumbers sets a stream's next shard number after shards were added. The caller must own s. The numbers that a mirror's
+// source has skipped, or does not list any more, count as forgotten shards, because a list may have gaps only if ForgottenMs is
+// set.
 func (d *draft) noteNumbers(s *pb.Stream, shards []*pb.Shard) {
 	s.NextShardNumber = NextNumber(shards)
 	hasGaps := int(s.GetNextShardNumber()) > len(shards)
@@ -132,7 +135,8 @@ func checkSourceCover(pieces []*piece) *pb.CommandResult {
 	return nil
 }
 
-// planMirror checks and plans the splits and merges that a source has made. The proposer has copied the parents' ends (M4).
+// planMirror checks and plans the splits and merges that a source has made. Each parent must be open here, and the command must
+// have its ending sequence number at the source. The proposer has already copied the parents up to those ends (M4).
 func (s *State) planMirror(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandResult) {
 	if !MirrorRuns(e.stream) {
 		return nil, refuse(stream.Invalid, "stream %q follows no source", e.stream.GetName())
@@ -166,7 +170,9 @@ func (s *State) planMirror(e *entry, c *pb.Reshard) (*reshardPlan, *pb.CommandRe
 	return plan, cmp.Or(checkSourceCover(after), res)
 }
 
-// reshardMirror completes a Reshard that has added its shards, if it has any.
+// reshardMirror makes the changes that only a mirror's Reshard needs, after reshard has added the new shards. If the reshard
+// follows the source, it stores the parents' ending sequence numbers. If it is a promotion, it ends the mirror at once if there
+// is no shard to replace. Otherwise it sets Promoting, and endReshard ends the mirror.
 func (d *draft) reshardMirror(c *pb.Reshard, plan *reshardPlan) {
 	id := c.GetStreamId()
 	switch {
@@ -189,7 +195,7 @@ func (d *draft) editMirror(id uint64) *pb.Mirror {
 	return s.Mirror
 }
 
-// ownCluster starts each reason that breakMirror stores, in all releases.
+// ownCluster starts each reason that breakMirror stores, in all releases. MirrorCanResume recognises such breaks by it.
 const ownCluster = "this cluster "
 
 // MirrorCanResume reports whether only its source has broken a mirror, so that the copy is intact and a gateway can compare
@@ -258,14 +264,16 @@ func (d *draft) releaseTable(s *pb.Stream, table string) {
 	}
 }
 
-// noteRenewed precedes the records that have a later second of creation, so a promotion knows how late its own second must be (M6).
+// noteRenewed stores that the source's sequence numbers in a shard have a later second of creation (see stream.Origin). The
+// gateway proposes that before it copies such records, so that a promotion can choose a second above all copied ones (M6).
 func (d *draft) noteRenewed(s *pb.Stream, renewed *pb.SourceShard) {
 	if sh := d.Shard(s.GetId(), renewed.GetNumber()); sh.GetMirrored() && sh.GetRenewedS() < renewed.GetCreatedS() {
 		d.editShard(s.GetId(), sh.GetNumber()).RenewedS = renewed.GetCreatedS()
 	}
 }
 
-// takeSettings gives a mirror the settings of its source.
+// takeSettings gives a mirror the settings of its source. The retention period only grows, so a shorter period at the source
+// deletes nothing here. ExpiredBeforeMs keeps the records expired that the previous period has expired.
 func (d *draft) takeSettings(s *pb.Stream, c *pb.FollowSource) *pb.CommandResult {
 	hours := c.GetRetentionHours()
 	if c.GetMode() == pb.StreamMode_STREAM_MODE_UNKNOWN || c.GetMaxRecordKib() == 0 {
@@ -286,6 +294,8 @@ func (d *draft) takeSettings(s *pb.Stream, c *pb.FollowSource) *pb.CommandResult
 // MaxMirrorTables is how many lease tables a mirror can copy.
 const MaxMirrorTables = 20
 
+// updateMirror applies an operator's changes: it resumes a broken mirror, sets the settings that are present in u, and adds or
+// removes lease tables. A table that u names loses its earlier state, so a released table can be added again.
 func (d *draft) updateMirror(s *pb.Stream, u *pb.MirrorUpdate) *pb.CommandResult {
 	if s.GetMirror().GetPromoting() || IsDeleted(s) {
 		return wrongState(s)

@@ -6,7 +6,9 @@ import pb "shardstream/proto/shardstream/v1"
 func neededLevel(c *pb.Command) uint32 {
 	switch op := c.GetOp().(type) {
 	case *pb.Command_FinishUpgrade:
-		if level := op.FinishUpgrade.GetLevel(); level > FeatureLevel { // no broker could start afterwards
+		// FinishUpgrade itself raises the level, so it needs none. But no broker could start after a level above this release's,
+		// and returning that level makes CheckFeature refuse the command.
+		if level := op.FinishUpgrade.GetLevel(); level > FeatureLevel {
 			return level
 		}
 	case *pb.Command_BeginRestore, *pb.Command_EndRestore, *pb.Command_ResumeStream:

@@ -9,6 +9,10 @@ import (
 
 // Position is a reader's place in a shard. An offset alone is ambiguous, because a recovery or a restore gives the offsets of lost
 // records to new records. Every reader converts its stored form to a Position, and asks Resume where it continues.
+//
+// For example, a reader is at Position{100, 0}, and the shard's first recovery loses the offsets from 90 on. The recovery has
+// freed those offsets for new records, so the reader continues at Position{90, 1}. A reader that reaches offset 100 after the
+// recovery has Position{100, 1}, and stays there.
 type Position struct {
 	Offset     uint64 // of the next record
 	Recoveries uint32 // how many of the shard's recoveries had happened when the reader got Offset
@@ -116,7 +120,8 @@ func FreedFrom(sh *pb.Shard, known uint32) (offset uint64, isFreed bool) {
 }
 
 // NextFreed returns the lowest offset above this one from which any recovery has freed offsets, or the highest possible offset.
-// A statement of unknown age about the records from the given offset on holds only up to there.
+// It serves a caller that knows something about the records from offset on, but not whether it learned that before or after a
+// recovery. Such knowledge is certain only up to the result.
 func NextFreed(sh *pb.Shard, offset uint64) uint64 {
 	next := uint64(math.MaxUint64)
 	for _, r := range sh.GetRecoveries() {

@@ -5,7 +5,12 @@ import (
 	"shardstream/stream"
 )
 
-// A promotion ends a mirror. It keeps the shards open, or on request replaces them in a reshard.
+// A promotion ends a mirror, so that the stream takes puts. It keeps the shards open (promote), or on request replaces them in a
+// reshard (planPromotion).
+//
+// Sequence numbers must keep increasing, but the counters of copied records come from the source, and can be far above this
+// cluster's offsets. The most significant part of a sequence number is the second of the shard's creation. So in both cases, the
+// new records get a later second of creation than all copied records.
 
 // TakesCopies reports whether a shard takes only the records of its mirror's source (M3).
 func TakesCopies(sh *pb.Shard) bool { return sh.GetMirrored() && !sh.GetPromoted() }

@@ -9,6 +9,12 @@ import (
 
 // A channel stores the records that it can't deliver as dead letters. A redelivery goes over their offsets again, in rounds
 // like those of the regular delivery (apply_channel.go), but it moves no cursor.
+//
+// To find the dead letters of a range, a worker must know which pass wrote them: the regular delivery, or an earlier redelivery
+// that failed on them again. So each shard has spans, which list from offset 0 on the last redelivery that covered each offset.
+//
+// For example, redelivery A covered [0,50), and the running redelivery B has reached 20 of 80. The spans are {B,20} and {A,50}. B
+// next plans [20,50) with LettersOf A, and then [50,80) with LettersOf 0, which stands for the regular delivery.
 
 // DeadLetters returns how many dead letters a channel has that no redelivery has delivered.
 func DeadLetters(ch *pb.Channel) uint64 {
@@ -47,6 +53,8 @@ func continuesRedelivery(ch *pb.Channel, id uint64, sh *pb.Shard, r *pb.ChannelR
 		r.GetStart() == next.GetStart() && r.GetEnd() <= next.GetEnd() && r.GetLettersOf() == next.GetLettersOf()
 }
 
+// startRedelivery begins a redelivery, unless one is running. Its id is the time, but always above the previous id. It inherits
+// the spans of the earlier redeliveries.
 func (d *draft) startRedelivery(s *pb.Stream, ch *pb.Channel) *pb.CommandResult {
 	old := ch.GetRedelivery()
 	switch {
@@ -87,7 +95,8 @@ func (d *draft) advanceRedelivery(s *pb.Stream, ch *pb.Channel, round *pb.Channe
 		return
 	}
 	rd.Totals = sumOfTotals(rd.GetTotals(), totals)
-	// A restored cluster can find dead letters that it has not counted. They must not cancel later ones.
+	// A restored cluster can find more dead letters at the destination than it has counted. Cap the retried ones at that count,
+	// or DeadLetters would subtract the excess from later dead letters.
 	if retried := rd.Totals.GetRetried(); retried > rd.GetDeadLetters() {
 		ch.Totals.Retried -= retried - rd.GetDeadLetters()
 		rd.Totals.Retried = rd.GetDeadLetters()
@@ -97,6 +106,7 @@ func (d *draft) advanceRedelivery(s *pb.Stream, ch *pb.Channel, round *pb.Channe
 		if state == nil { // the shard has expired
 			continue
 		}
+		// This redelivery has now covered all offsets up to the range's end, so one span replaces those that end there or before.
 		earlier := slices.DeleteFunc(state.GetSpans(), func(span *pb.ChannelRedeliverySpan) bool {
 			return PositionOf(span.GetEnd()).surviving(sh) <= r.GetEnd()
 		})

@@ -91,7 +91,8 @@ func (v *Stream) Shard(number uint32) *pb.Shard { return FindShard(v.Stream, v.S
 // Route returns the open or sealing shard whose range contains k, or nil.
 func (v *Stream) Route(k stream.HashKey) *Route {
 	i := sort.Search(len(v.Routes), func(i int) bool { return k.Less(v.Routes[i].start) }) - 1
-	if i < 0 || (!v.whole && HashRange(v.Routes[i].Shard).End.Less(k)) { // the range costs two cache misses
+	// If the routes cover all keys, the range's end needs no check, which would cost two cache misses.
+	if i < 0 || (!v.whole && HashRange(v.Routes[i].Shard).End.Less(k)) {
 		return nil
 	}
 	return &v.Routes[i]

@@ -35,7 +35,8 @@ func standbyStateOf(c standbyFlags, starts map[uint32]*pb.ChannelCursor) standby
 // BeganAsStandby reports whether a delivery is a standby, or was one until a promotion.
 func BeganAsStandby(c standbyFlags) bool { return c.GetStandby() || c.GetActivatedMs() != 0 }
 
-// standbySize is 0 for other consumers, because brokers of all releases must agree on whether a stream is full.
+// standbySize returns the estimated bytes of a delivery's standby fields. It is 0 for a delivery that never was a standby,
+// because releases without those fields must compute the same size, and so agree on whether a stream is full (mayGrow).
 func standbySize(c standbyFlags) int {
 	if BeganAsStandby(c) {
 		return 32

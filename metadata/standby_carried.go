@@ -9,14 +9,20 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// A failback keeps the position of a consumer that only one site has. Mirror.Carried has the positions that this site's
-// consumers had in the replaced stream. For an undo, Replacement.Positions also has those of the source's consumers.
+// In a failback (failback.go), a mirror replaces a stream, and the stream's consumers become standbys of the mirror. A standby
+// normally gets its position from its counterpart at the source. A consumer that only this site has lacks a counterpart, so
+// Mirror.Carried keeps its position in the replaced stream, as sequence numbers. A gateway looks these up among the copied
+// records, and the carried position is located once the resulting offsets are final.
+//
+// An undo of the replacement needs positions in the replaced stream. Replacement.Positions has those of this site's consumers by
+// their ids, and those of the source's consumers by CounterpartKey.
 
 // CounterpartKey returns the key in Replacement.Positions for a consumer of the mirror's source. No id looks like it.
 func CounterpartKey(kind, name string) string { return kind + " " + name }
 
-// updateCarried returns the new positions of a mirror's standbys that apply. A position from a counterpart supersedes the
-// carried position permanently.
+// updateCarried updates Mirror.Carried for the standby positions that a gateway reports, and returns those that are valid. A
+// position without Carried comes from a counterpart, and supersedes the carried position permanently. A position with Carried is
+// outdated if the carried position is superseded or located already.
 func (d *draft) updateCarried(id uint64, positions []*pb.StandbyPosition) (current []*pb.StandbyPosition) {
 	carried := d.editMirror(id).GetCarried()
 	for _, p := range positions {
@@ -33,7 +39,8 @@ func (d *draft) updateCarried(id uint64, positions []*pb.StandbyPosition) (curre
 	return current
 }
 
-// forgetRewound drops the position for an undo of each counterpart that moves backwards, because it has work to do again.
+// forgetRewound drops the undo position of each counterpart that has moved backwards. That consumer must process records again,
+// and an undo to its former position could skip them.
 func (d *draft) forgetRewound(mirror *pb.Stream, moved map[string]*pb.ShardCursors) {
 	for _, standby := range deliveriesOf(mirror, d.Stream) {
 		next, hasMoved := moved[standby.ID]

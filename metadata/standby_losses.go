@@ -2,9 +2,13 @@ package metadata
 
 import pb "shardstream/proto/shardstream/v1"
 
-// A trim beyond the position of a former standby is a loss. A standby that follows its counterpart has that counterpart's
-// position, even among trimmed records. Any other standby owes no particular record, so the promotion moves it past the
-// trims so far.
+// This file decides whether records that a trim deletes from a mirror count as lost for its standbys (standby.go). After the
+// promotion, a delivery counts all trimmed records beyond its position as lost.
+//
+//   - A standby that follows its counterpart has a real position. It keeps that position, even among trimmed records, so the loss
+//     is reported.
+//   - Any other standby merely begins at the oldest record. The promotion moves it past the trims so far, so that only later
+//     trims count.
 
 // trimmedAhead returns Delivery.Trimmed.
 func trimmedAhead(d Delivery, shards []*pb.Shard) (records uint64) {
@@ -25,7 +29,9 @@ func pastTrims(k Kind, standby standbyState, shards []*pb.Shard) map[uint32]*pb.
 	starts := standby.starts
 	for _, sh := range shards {
 		isUnfollowed := !standby.followed
-		if !IsListed(sh) { // a standby stops following in a shard that has expired
+		// In an expired shard, no standby has a position from its counterpart. Only a kind that counts losses in such shards must
+		// be moved.
+		if !IsListed(sh) {
 			isUnfollowed = k.countsInExpiredShards
 		}
 		if offset := TrimmedOffset(sh); isUnfollowed && offset > starts[sh.GetNumber()].GetOffset() {

@@ -6,6 +6,37 @@
 //
 // The package opens no files and reads no clock, so every node that applies the same commands has
 // the same metadata.
+//
+// # Commands
+//
+// State.Apply runs a command on a draft, which is a copy-on-write copy of the state. Each handler returns a CommandResult. A
+// result with an error is a refusal, and Apply then discards the draft, so a handler may refuse after it has made changes. A
+// command can arrive twice, because its proposer retries after a timeout. The second one is called a repeat.
+//
+// The effect of a released command must never change, because an old Raft log must replay to the same state. So Apply keeps the
+// old behaviour beside the new one, and chooses by AllHave and a feature level (features.go).
+//
+// # Terms
+//
+//   - The controller runs on the Raft leader, and proposes the commands that repair, move, reshard and expire shards.
+//   - An incarnation numbers the starts of a broker. An epoch numbers the leaderships of a shard.
+//   - A shard's in-sync set has the replicas that may lead it, which are called its members (insync.go). A replica is NEW until
+//     it is on disk, then CREATED. It is SUSPECT if it is corrupt, and LOST if its data is gone but the set still needs its
+//     entry.
+//   - A fenced broker counts as dead, and leads no shard. A fenced stream rejects puts (stream_fence.go).
+//   - A recovery is an entry in Shard.Recoveries that records a range of lost offsets. With BehindEnd, the log ended before the
+//     range, and new records reuse its offsets (position.go). Otherwise the range stays a hole in the log.
+//   - A delivery is a consumer that the cluster runs: a channel, an event source mapping or a queue (delivery.go).
+//   - A ledger is an internal stream with one shard that stores the state of a queue or of the lease store. The lease store holds
+//     the DynamoDB-style tables in which KCL applications keep their checkpoints.
+//   - A kept stream is soft-deleted, so an operator can undelete it (deleted.go).
+//   - A mirror is a stream that copies a stream of another cluster, its source, until a promotion lets it take puts (mirror.go).
+//     Its deliveries are standbys. A standby's counterpart is the delivery of the same kind and name at the source.
+//   - A successor is a new cluster that continues a lost one, after quorum loss or from a backup (successor.go).
+//   - Cluster time is the time of the last command. A gap is an outage or a clock jump, and does not count for retention
+//     (time.go).
+//
+// Labels such as (I8) name the invariant that a rule upholds, so that a search finds all code and tests for that invariant.
 package metadata
 
 import (

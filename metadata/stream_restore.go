@@ -15,6 +15,9 @@ import (
 // shards stay CREATING, so no client sees them. One command then closes or promotes all shards. This file applies the commands.
 //
 // A stream's deliveries are the consumers that the cluster runs for it; see delivery.go. They return paused.
+//
+// In a BeginRestore, a shard has a SourceEnd (its ending sequence number) if it was closed in the backup, and its FinalOffset is
+// the number of records to restore. stream_restore_plan.go builds the commands.
 
 // IsRestoring reports whether a stream still lacks records of its backup.
 func IsRestoring(s *pb.Stream) bool { return s.GetRestore() != nil && s.GetRestore().GetEndedMs() == 0 }
@@ -221,6 +224,7 @@ func (d *draft) addRestoredDeliveries(c *pb.EndRestore) *pb.CommandResult {
 				return refuse(stream.Stale, "%s %q exists", k.Name, restored.label())
 			}
 			state := restored.state()
+			// The backup does not know the generations of earlier restores. The current Unix second is above them.
 			state.generation = max(state.generation+1, uint32(d.now/1000))
 			restored.setState(state)
 		}

@@ -37,6 +37,7 @@ func (p RestorePlan) Begin(backup *State, target *pb.ClusterInfo) *pb.BeginResto
 	s.Name, s.Restore = p.Name, p.Restore
 	s.DataKeys = nil
 	for _, k := range old.GetDataKeys() {
+		// A data key can be unwrapped only with the stream name and the cluster id under which it was wrapped, so it keeps both.
 		moved := proto.CloneOf(k)
 		moved.StreamName, moved.ClusterId = WrappedFor(old, k), WrappedIn(backup.Cluster(), k)
 		if moved.GetClusterId() == OriginID(target) {
@@ -79,6 +80,7 @@ type RestoredDelivery struct {
 func (p RestorePlan) End(
 	backup, target *State, streamID uint64, starts map[string]map[uint32]uint64, newID func(kind string) string,
 ) (*pb.EndRestore, []RestoredDelivery) {
+	// The draft only provides editable copies of the backup's deliveries, and is then discarded.
 	d := newDraft(backup, backup.index, &pb.Command{})
 	s := d.editStream(p.Restore.GetStreamId())
 	keepsName := p.Name == NameBeforeDeletion(s)

@@ -63,7 +63,10 @@ func (s *State) NewSuccessorState(r SuccessorConfig) *State {
 	c.Backups, c.LatestBackup = nil, ""
 	c.RestoredFrom = r.From
 	if r.Restored != nil || s.ArchiveIsUnused("") {
-		c.Archive = r.Archive // a backup has all records, and the previous cluster may still delete its chunks
+		// Do not continue the previous archive: it is unused, or the backup has all records while the previous cluster may still
+		// delete chunks. A founder with an archive that this metadata does not know gets a placeholder, so that successorArchive
+		// marks the shards as unsure.
+		c.Archive = r.Archive
 		if r.HasArchive {
 			c.Archive = &pb.Archive{Id: r.ClusterID, Unmarked: true}
 		}
@@ -129,6 +132,9 @@ func (d *draft) successorBrokers(r SuccessorConfig) {
 }
 
 // successorStream changes one stream for NewSuccessorState, and returns the shards that need a placement.
+//
+// It starts a reshard that replaces each open shard with a new shard for the same hash keys. The old shards become SEALING, so
+// the ordinary steps of apply_seal.go close them at whatever end their surviving copies have. A ledger's shard stays open.
 func (d *draft) successorStream(id uint64, r SuccessorConfig) (empty []*pb.Shard) {
 	d.breakMirror(id, "was recovered or restored")
 	s := d.editStream(id)
@@ -167,7 +173,8 @@ func (d *draft) successorStream(id uint64, r SuccessorConfig) (empty []*pb.Shard
 		sh := &pb.Shard{
 			StreamId: id, Number: p.number, State: pb.ShardState_SHARD_STATE_CREATING, CreatedMs: d.now,
 			Range: NewHashRange(p.keys), Parents: p.parents, Version: 1,
-			// A queue's ledger may be newer than this metadata, and know a lost shard with this number.
+			// The previous cluster may have used this number for a shard that is lost, and a queue's ledger may still have
+			// offsets in it. A recovery from offset 0 resets such positions.
 			Recoveries: []*pb.Recovery{{AtMs: d.now, Reason: "the cluster was recovered", BehindEnd: true}},
 		}
 		e.shards = append(e.shards, sh)
@@ -201,6 +208,10 @@ func (r *rescaling) renew(p *piece) {
 }
 
 // successorShard replaces the replicas of a shard that may have records.
+//
+// The shard gets a single replica. After a restore, that replica is the restored copy, and a recovery marks its end. After quorum
+// loss, it is a LOST placeholder that keeps the shard offline, and LastInSync lists the previous members from which an operator
+// chooses.
 func (d *draft) successorShard(sh *pb.Shard, ledger bool, r SuccessorConfig) {
 	// A stream's shard takes no more records, so it can end on a single copy. Otherwise puts to its
 	// child would wait until another broker has copied the whole shard.
@@ -232,8 +243,9 @@ func (d *draft) successorShard(sh *pb.Shard, ledger bool, r SuccessorConfig) {
 	var recoveries []*pb.Recovery
 	for _, old := range sh.GetRecoveries() {
 		old = proto.CloneOf(old)
-		// The restored copy may have the same holes. A range without a replica was lost in an archive. The
-		// backup may have its records, and a restored archive has chunks for its holes.
+		// A range counts as a hole in a log only if it names that log's replica (leavesHole), so the ranges pass to the new
+		// replica. A range without a replica was lost in the previous archive. It becomes a hole only if the shard is restored
+		// into the log, and the backup lacks those records too. A restored archive has chunks for its holes.
 		inLog := len(sh.GetArchive().GetSpans()) == 0 && (r.Whole == nil || !r.Whole(sh, old.GetStart(), old.GetEnd()))
 		if inLog || old.GetReplicaId() != 0 || old.GetBehindEnd() {
 			old.ReplicaId = only.GetId()

@@ -78,8 +78,11 @@ func (t *table[T]) changes(old *table[T]) iter.Seq2[*T, *T] {
 	}
 }
 
-// with returns a table in which an id has a value, or with nil has none. t must be shared itself, or a result of with for
-// the same shared table. with changes t in place, but first copies each part that shared has.
+// with returns a table in which an id has a value. A nil value removes the id.
+//
+// shared is the published table from which the caller's edits began, and with never writes to it. t is shared itself for the
+// first edit, and the previous result for each further edit. The first edit copies the array of buckets, and the first edit of
+// each bucket copies that bucket. All other edits are made in place.
 func (t *table[T]) with(id uint64, value *T, shared *table[T]) *table[T] {
 	if t == shared {
 		t = new(table[T])

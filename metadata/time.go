@@ -28,7 +28,8 @@ const (
 	// TimeSlack is how far a command's time may lag the cluster's time without
 	// turning it back. Clocks always differ a little.
 	TimeSlack = time.Minute
-	maxGaps   = 64
+	// maxGaps limits the gaps that the metadata stores. withGap merges gaps beyond that.
+	maxGaps = 64
 )
 
 // setTime moves the draft to the command's time. If the time has jumped,
@@ -64,7 +65,9 @@ func ExpiredBefore(c *pb.ClusterInfo, s *pb.Stream, nowMs int64) int64 {
 // consumers find its children only through it.
 func RetainedSince(c *pb.ClusterInfo, s *pb.Stream, nowMs int64) int64 {
 	since := SubtractUptime(c, nowMs, Retention(s))
-	if s.GetExpiredBeforeMs() > s.GetTrimmedBeforeMs() { // otherwise a change of the retention may have saved a trim's time there
+	// A change of the retention period saves the result of ExpiredBefore, which includes trims, in ExpiredBeforeMs. That field is
+	// certain to come from the retention period only if it is later than the last trim.
+	if s.GetExpiredBeforeMs() > s.GetTrimmedBeforeMs() {
 		since = max(since, s.GetExpiredBeforeMs())
 	}
 	return since
@@ -110,6 +113,9 @@ func PeriodUsed(c *pb.ClusterInfo, s *pb.Stream, ageMs, nowMs int64) float64 {
 
 // RetentionUsed is like PeriodUsed, but allows for a size limit that is already trimming the stream. Only a measurement
 // of sizes can foresee the limit's first trim.
+//
+// A trim was caused by the size limit if LastTrim names a limit that is not below the current one. Without LastTrim, the cause is
+// unknown, and the limit is assumed. The time since the trim's cutoff is then how long the stream really keeps a record.
 func RetentionUsed(c *pb.ClusterInfo, s *pb.Stream, ageMs, nowMs int64) float64 {
 	used := PeriodUsed(c, s, ageMs, nowMs)
 	byLimit := SizeLimit(s) > 0 && (s.GetLastTrim() == nil || s.GetLastTrim().GetForMaxBytes() >= SizeLimit(s))
@@ -149,6 +155,8 @@ func withGap(gapsMs []int64, from, to int64, retentions stream.RetentionRange) [
 // mergeGaps merges the two gaps that are closest together, and moves the time between them before
 // the merged gap. As a result, no record becomes older, and records from before both gaps keep their
 // age.
+//
+// For example, the gaps [10,20] and [23,30] become [13,30].
 func mergeGaps(gaps []int64) []int64 {
 	least := 0
 	for i := 2; i+3 < len(gaps); i += 2 {

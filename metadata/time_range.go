@@ -17,9 +17,12 @@ type TimeRange struct {
 	Shards []uint32 // empty means all
 }
 
-// DeletedBefore returns the arrival time before which retention and trims have deleted a stream's records, if some of those may
-// have been in the range. Otherwise it returns 0. Nobody knows the arrival times of deleted records, so a shard counts if it took
-// records during the deleted part of the range, and has lost any. hasLostAny asks the leaders whether one of some shards has.
+// DeletedBefore tells a reader whether retention or trims may have deleted records of its time range. If so, it returns the
+// arrival time before which the stream's records are deleted, and otherwise 0.
+//
+// The arrival times of deleted records are unknown. So a shard counts if it was taking records during the deleted part of the
+// range, and has had any record deleted. The metadata knows that for expired and forgotten shards. For the others, DeletedBefore
+// calls hasLostAny, which asks their leaders whether any of these shards has had a record deleted.
 func (m *View) DeletedBefore(v *Stream, r TimeRange, nowMs int64, hasLostAny func([]*pb.Shard) bool) int64 {
 	cutoff := func(atMs int64) int64 { return max(ExpiredBefore(m.Cluster, v.Stream, atMs), TrimmedBefore(v.Stream)) }
 	lastMs := min(r.ToMs, cutoff(nowMs-retentionGraceMs)-1) // of the deleted part

@@ -9,9 +9,14 @@ import (
 	"shardstream/stream"
 )
 
-// A trim moves the time of ExpiredBefore. Logs and the archive know a copied record only by the time of its copy, so a
-// trim among such records moves each shard's TrimmedOffset instead. Either way, every reader treats trimmed records
-// as expired, on every replica and in the archive (I32).
+// A trim deletes the records of a stream that arrived before a given time. A user requests it, or the Raft leader proposes it to
+// enforce a size limit. It has two forms:
+//
+//   - A trim by time raises Stream.TrimmedBeforeMs, which ExpiredBefore takes into account.
+//   - A trim by offsets raises each shard's TrimmedOffset. It is needed among the records that a mirror or a restore has copied.
+//     Readers see the original arrival time of such a record, but logs and the archive know only the time of the copy.
+//
+// Either way, every reader treats trimmed records as expired, on every replica and in the archive (I32).
 
 const (
 	// TrimLag is how far a trim must stay behind the cluster's time, because a new record's arrival time can be that far behind.
@@ -32,8 +37,8 @@ func TrimmedOffset(sh *pb.Shard) uint64 {
 	return PositionOf(sh.GetTrimmed()).surviving(sh)
 }
 
-// TrimmedCopyBefore returns the sequence number of the record before an offset, if a trim has ended with that copied
-// record, or else "". Others need it to tell whether they had all the trimmed copies.
+// TrimmedCopyBefore returns the sequence number of the record before an offset, if a trim has ended with that copied record, or
+// else "". The record can't be read any more, and a caller needs its number to tell whether it had seen all the trimmed records.
 func TrimmedCopyBefore(sh *pb.Shard, offset uint64) string {
 	if offset != sh.GetTrimmed().GetOffset() || offset != TrimmedOffset(sh) {
 		return ""
@@ -118,6 +123,9 @@ func (d *draft) trimmable(id uint64) (*pb.Stream, *pb.CommandResult) {
 	return s, nil
 }
 
+// trimStream applies a trim. A trim for a size limit names that limit, and is refused if the limit has changed since. It ignores
+// TrimObstacle, which setMaxSize has checked when the limit was set. LastTrim records the cutoff and the cause of a trim of
+// either form.
 func (d *draft) trimStream(c *pb.TrimStream) *pb.CommandResult {
 	s, refusal := d.trimmable(c.GetStreamId())
 	hasMoved := false
@@ -158,6 +166,8 @@ func (d *draft) trimShards(c *pb.TrimStream) (hasMoved bool) {
 	return hasMoved
 }
 
+// setMaxSize sets a stream's size limit; 0 removes it. A mirror can have an inherited limit that is not in force (see SizeLimit).
+// Setting a limit puts it in force, so the check compares with the limit in force, and not with the stored one.
 func (d *draft) setMaxSize(c *pb.SetMaxSize) *pb.CommandResult {
 	s, refusal := d.trimmable(c.GetStreamId())
 	old, limit := s.GetMaxBytes(), c.GetMaxBytes()

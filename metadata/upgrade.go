@@ -8,8 +8,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// An upgraded broker registers with the level that the cluster has, until an operator or a broker proposes FinishUpgrade.
-// The metadata has no other trace of a hold, because earlier releases would not know that trace.
+// A hold (--hold-upgrade) keeps a rollback possible: the upgraded broker registers with the feature level that the cluster has,
+// until an operator or a broker proposes FinishUpgrade. The metadata does not store the hold itself, because the previous release
+// would not know such a field.
 
 // Releases names the releases that can run in one cluster, by their feature levels.
 var Releases = map[uint32]string{MinLevel: "2.0.0", FeatureLevel: "2.1.0"}

@@ -34,12 +34,16 @@ func NewCountBalancer(shards []Shard, groups []Group) *CountBalancer {
 	for node := range m.groups.of {
 		brokers = append(brokers, Broker{Node: node})
 	}
+	// Place as many imaginary shards on empty brokers, which gives each group's count in an even division. settle then subtracts
+	// the shards that the group really has.
 	even := NewPlacer(groups, brokers)
 	for range m.shards {
 		m.wants[even.take(func(int) bool { return true })]++
 	}
 	m.homes = make([]int, len(m.shards))
-	for _, moving := range []bool{false, true} { // a shard that moves may have a choice, so it counts last
+	// A moving shard has more replicas than its factor, and they may cover several groups. So those shards are settled last, and
+	// prefer the group that still lacks the most shards.
+	for _, moving := range []bool{false, true} {
 		for i, sh := range m.shards {
 			if len(sh.Replicas) > sh.Factor == moving {
 				m.homes[i] = -1
@@ -51,8 +55,9 @@ func NewCountBalancer(shards []Shard, groups []Group) *CountBalancer {
 	return m
 }
 
-// homeOf returns a group in which all brokers have a replica of the shard, or -1. Of several groups, it
-// prefers those with most of the added replicas, and then the group with the least load.
+// homeOf returns a group in which all brokers have a replica of the shard, or -1. A moving shard can have several such groups.
+// Its replicas are listed oldest first, so those beyond Factor were added for the move, and the group with the most of them is
+// the destination. Among equal groups, homeOf prefers the one with the least load.
 func (x groupIndex) homeOf(sh Shard, load func(group int) float64) int {
 	added := Shard{Replicas: sh.Replicas[min(sh.Factor, len(sh.Replicas)):]}
 	best := -1
@@ -81,6 +86,10 @@ func (m *CountBalancer) settle(i, g int) {
 }
 
 // differs reports whether the division that even has made is more even than the present one, or a shard is in no group.
+//
+// The measure is the sum of the squares of the brokers' replica counts, which is lowest if the counts are equal. Two different
+// divisions can be equally even, and moving shards between them would gain nothing. A broker's present count is its count in
+// even, minus what its groups lack.
 func (m *CountBalancer) differs(even *Placer) bool {
 	counts := make([]int, len(even.brokers))
 	for g, members := range even.members {

@@ -66,6 +66,8 @@ func NewDiskBalancer(shards []Shard, groups []Group, capacities map[string]int64
 		total += sh.Bytes
 	}
 	matters := len(groups) > 1 && SizesMatter(total, capacities)
+	// First count each shard on all its present brokers. That includes light shards, which take space although they do not move
+	// here.
 	all := make([]heavyShard, len(shards))
 	for i, sh := range shards {
 		var on []*modelDisk
@@ -77,7 +79,8 @@ func NewDiskBalancer(shards []Shard, groups []Group, capacities map[string]int64
 		all[i].Shard = sh
 		all[i].countOn(on)
 	}
-	// Each moving shard now counts on all its brokers, so the choice of a home sees the moves after it too.
+	// Then count each shard only on its home. The moving shards that come later still count on both their old and new brokers, so
+	// each choice of a home takes those moves into account.
 	slices.SortFunc(all, func(x, y heavyShard) int { return compareIDs(x.ID, y.ID) })
 	for i := range all {
 		sh := &all[i]
@@ -92,6 +95,7 @@ func NewDiskBalancer(shards []Shard, groups []Group, capacities map[string]int64
 	return b
 }
 
+// countOn moves the shard's bytes in the model from its previous disks to these.
 func (sh *heavyShard) countOn(disks []*modelDisk) {
 	for _, d := range sh.on {
 		d.Used -= sh.Bytes
@@ -138,6 +142,7 @@ func (b *DiskBalancer) interleaved(movable func(stream.ShardID) bool) (shards []
 			shards = append(shards, sh)
 		}
 	}
+	// Multiplying by 2^64 divided by the golden ratio (Fibonacci hashing) scatters consecutive ids evenly and deterministically.
 	const goldenRatio = 0x9e3779b97f4a7c15
 	rank := func(id stream.ShardID) uint64 { return (uint64(id.Stream)<<20 + uint64(id.Number)) * goldenRatio }
 	slices.SortFunc(shards, func(x, y *heavyShard) int { return cmp.Or(cmp.Compare(rank(x.ID), rank(y.ID)), compareIDs(x.ID, y.ID)) })

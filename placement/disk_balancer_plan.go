@@ -10,6 +10,9 @@ import (
 
 // A DiskBalancer moves shards between groups of brokers. It ranks the pairs of groups by their difference in disk usage,
 // divided by the replicas that a move between them must copy. It moves some shards along the best pair, and ranks again.
+//
+// Such a pair is a route. Only the disks that the two groups do not share matter: a move from abc to abd leaves c and arrives on
+// d. A route's gap is the average usage of the disks that a shard leaves, minus that of the disks on which it arrives.
 
 // These are shares of a disk's capacity.
 const (
@@ -63,7 +66,9 @@ func (b *DiskBalancer) Plan(goal Goal) (moves []Relocation) {
 		d.sheds = slices.Contains(goal.Shedding, node)
 		total = Disk{total.Capacity + d.Capacity, total.Used + d.Used}
 	}
-	p.tolerance = min(tolerance, total.Usage()/10) // nearly empty disks should share the writes too
+	// Nearly empty disks never differ by the fixed tolerance, but should share the writes too. So allow at most a tenth of the
+	// usage.
+	p.tolerance = min(tolerance, total.Usage()/10)
 	p.inGroup, p.smallest = make([][]*heavyShard, len(b.sets)), slices.Repeat([]int64{math.MaxInt64}, len(b.sets))
 	var strays []*heavyShard
 	for _, sh := range b.interleaved(goal.Movable) {
@@ -87,6 +92,7 @@ func (b *DiskBalancer) Plan(goal Goal) (moves []Relocation) {
 	return append(moves, p.homeless...)
 }
 
+// list makes a shard a candidate for a move out of its home.
 func (p *balancePlan) list(sh *heavyShard) {
 	p.inGroup[sh.home] = append(p.inGroup[sh.home], sh)
 	p.smallest[sh.home] = min(p.smallest[sh.home], sh.Bytes)
@@ -108,6 +114,8 @@ type route struct {
 	leaves, arrives []*modelDisk // without the disks that both have
 }
 
+// newRoute returns the route from the disks on to a group. open means that a shard can take the route: it has a disk to arrive
+// on, and all such brokers may get replicas.
 func (p *balancePlan) newRoute(on []*modelDisk, from, to int) (r route, open bool) {
 	without := func(disks, others []*modelDisk) []*modelDisk {
 		return slices.DeleteFunc(slices.Clone(disks), func(d *modelDisk) bool { return slices.Contains(others, d) })
@@ -149,7 +157,8 @@ func (r route) bytesFor(share float64) int64 {
 
 func (p *balancePlan) mustShed(d *modelDisk) bool { return d.sheds && d.Usage() > p.HighWater }
 
-// regroup chooses a group for a shard that is in none.
+// regroup chooses a group for a shard that is in none. It does so if the goal wants the shard in a group, or if the move takes
+// the shard off a disk that must shed. It prefers a group with room, and then the lowest sum of load and copyCost for each copy.
 func (p *balancePlan) regroup(sh *heavyShard) {
 	regroups := p.Rebalance || p.Regroups(sh.ID)
 	if !regroups && !slices.ContainsFunc(sh.on, p.mustShed) {
@@ -178,7 +187,8 @@ func (p *balancePlan) regroup(sh *heavyShard) {
 func (p *balancePlan) largest(r route, gap float64) int64 {
 	switch {
 	case p.Rebalance && gap > p.tolerance:
-		// Half the gap would make both sides equal. A larger shard may leave a gap of half the size the other way.
+		// A move changes both sides, so a shard of half the gap would make them equal. A shard of 3/4 of the gap overshoots, and
+		// leaves half the gap in the other direction, which is still a gain.
 		return min(r.room(p.limit), r.bytesFor(gap*3/4))
 	case !p.Rebalance && slices.ContainsFunc(r.leaves, p.mustShed):
 		return r.room(p.limit)

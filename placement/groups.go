@@ -27,6 +27,7 @@ func Groups(previous []Group, brokers []Broker) []Group {
 		return nil
 	}
 	d := newDivider(brokers)
+	// remains has the brokers that are left of each incomplete previous group, as positions in d.brokers.
 	var remains [][]int
 	for _, g := range previous {
 		var members []int
@@ -42,6 +43,8 @@ func Groups(previous []Group, brokers []Broker) []Group {
 		}
 	}
 	slices.SortStableFunc(remains, func(x, y []int) int { return cmp.Compare(len(y), len(x)) })
+	// Complete the largest remainders first, as often as they can take a part. The final nil forms entirely new groups for the
+	// rest.
 	for _, members := range append(remains, nil) {
 		for d.add(d.complete(members)) {
 		}
@@ -49,9 +52,14 @@ func Groups(previous []Group, brokers []Broker) []Group {
 	return d.groups
 }
 
-// A divider gives one group after the other the largest part of all shards that leaves an even
-// division of the rest possible. After each group, another broker is full, or another broker or
-// zone is needed for all the rest. So few groups suffice. Parts and shares are fractions of all shards.
+// A divider forms groups by dividing an imaginary set of all shards among them. All its numbers are fractions of that set: a
+// broker's share is how much it should hold, and a group's part is how much the group takes. Only the groups are kept.
+//
+// Each new group takes the largest part that leaves an even division of the rest possible. After each group, another broker is
+// full, or another broker or zone must be in all remaining groups. So few groups suffice.
+//
+// For example, each of four equal brokers a, b, c and d has the share 3/4. The group abc can take only 1/4, because d needs the
+// other 3/4 to reach its share. So d is in all later groups: abd, acd and bcd, with 1/4 each.
 type divider struct {
 	brokers []Broker // sorted by node
 	size    int      // brokers in a group
@@ -71,6 +79,7 @@ func newDivider(brokers []Broker) *divider {
 	for _, b := range brokers {
 		inZone[b.Zone]++
 	}
+	// Find the lowest limit per zone with which the zones can fill a group.
 	for seats := 0; seats < d.size; {
 		d.perZone++
 		seats = 0
@@ -104,7 +113,9 @@ func (d *divider) inZone(members []int, zone string) (n int) {
 	return n
 }
 
-// slack returns, for each zone, how much of the rest the zone need not take.
+// slack returns, for each zone, how many of its places in the remaining groups the zone can leave unused, weighted by the groups'
+// parts. The zone has perZone places in all the rest, and needs enough of them to fill its brokers' room. At a slack of 0, each
+// remaining group must have perZone brokers of that zone.
 func (d *divider) slack() map[string]float64 {
 	slack := make(map[string]float64)
 	for i, b := range d.brokers {
@@ -116,8 +127,8 @@ func (d *divider) slack() map[string]float64 {
 	return slack
 }
 
-// complete adds brokers to members until they are a group. It takes first the brokers and zones that
-// all the rest needs, and then the brokers with the most room.
+// complete adds brokers to members until they are a group. It prefers a broker that must be in all remaining groups, because its
+// room equals the rest, then a broker of a zone without slack, and then the broker with the most room.
 func (d *divider) complete(members []int) []int {
 	members = slices.Clone(members)
 	slack, order := d.slack(), d.positions()
@@ -136,6 +147,9 @@ func (d *divider) complete(members []int) []int {
 }
 
 // add makes members a group if they can take a part of the rest, and reports whether it did.
+//
+// The part is limited by each member's room, by the room that each other broker must still fill from the rest, and by the slack
+// of each zone whose places the group leaves unused.
 func (d *divider) add(members []int) bool {
 	part := d.rest
 	for i, room := range d.room {

@@ -35,11 +35,12 @@ func FollowLoad(shards []Shard, before LeaderGroups, c Conditions) ([]Move, Lead
 	}
 	moves := p.follow(slices.Concat(groups, closed))
 	after := make(LeaderGroups, len(groups))
+	// Keep the state of a group without shards for a while, because the caller leaves out shards while it changes them.
 	for key, g := range before {
 		if g.Shards > 0 {
 			g.Shards, g.emptyAt = 0, c.Now
 		}
-		if c.Now.Sub(g.emptyAt) < firstCalm { // the caller leaves out shards while it changes them
+		if c.Now.Sub(g.emptyAt) < firstCalm {
 			after[key] = g.next(c)
 		}
 	}
@@ -185,6 +186,7 @@ func (p *leaderPlan) follow(groups []*plannedGroup) (moves []Move) {
 				again = p.spread(g.Nodes, alike) || again
 			}
 		}
+		// A move makes two brokers more even only if the receiver leads at least two shards fewer.
 		for _, node := range slices.Sorted(maps.Keys(p.spreadOn)) {
 			again = again || p.relieve(node, p.leads[node]-2, make(map[stream.NodeID]bool))
 		}
@@ -217,7 +219,8 @@ func (p *leaderPlan) gather(g *plannedGroup, leader stream.NodeID) {
 	}
 }
 
-// handOver moves a whole gathered group to another broker if that makes the brokers more even.
+// handOver moves a whole gathered group to another broker if that makes the brokers more even. That is so if the other broker
+// leads fewer shards than the group's leader does outside this group.
 func (p *leaderPlan) handOver(g *plannedGroup) (moved bool) {
 	best, fewest := g.Leader, p.leads[g.Leader]-len(g.shards)
 	for _, r := range p.shards[g.shards[0]].Replicas {
@@ -244,6 +247,7 @@ func (p *leaderPlan) spread(nodes []stream.NodeID, alike []int) (moved bool) {
 		if from < 0 {
 			continue // the shard has no leader
 		}
+		// Compare with the present leader's counts without this shard, so that each move is a strict gain.
 		to := from
 		count, leads := counts[from]-1, p.leads[nodes[from]]-1
 		for n, node := range nodes {
@@ -281,7 +285,8 @@ func (p *leaderPlan) relieve(from stream.NodeID, limit int, visited map[stream.N
 	return false
 }
 
-// surplusShard returns a shard that can move between two brokers of a group, and of whose alike shards the first leads more.
+// surplusShard returns a shard of a group whose leadership can move between two brokers. It considers only sets of alike shards
+// in which from leads more shards than to, so that the move makes no set less even.
 func (p *leaderPlan) surplusShard(g *plannedGroup, from, to stream.NodeID) (shard int, ok bool) {
 	for _, alike := range g.alike {
 		i := slices.IndexFunc(alike, func(i int) bool { return p.leaders[i] == from && p.able(to, i) })

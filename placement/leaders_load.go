@@ -55,6 +55,9 @@ func (l Load) Light() bool {
 //
 // Brokers that share a saturated machine or quota have the same room, so neither needs the other: spread
 // leaders would only cost more. Their reports can be a second apart, so needs compares all pairs of seconds.
+//
+// The other broker must have room by the same measure by which the leader is busy: more free cores than the leader, by a fifth of
+// what the leader uses; a whole free core; or at most half the leader's network traffic.
 func (l Load) needs(other Load) bool {
 	if len(l.Seconds) < LoadSeconds || len(other.Seconds) < LoadSeconds {
 		return false

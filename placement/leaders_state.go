@@ -63,7 +63,9 @@ func (groups LeaderGroups) Due(c Conditions) bool {
 	return false
 }
 
-// next returns the group's state under new conditions.
+// next returns the group's state under new conditions. A held group is spread. When the hold ends, the group stays spread, and
+// the wait for a light load begins. A spread group gathers after that wait. A gathered group spreads when its leader needs
+// another broker's help, and if it had gathered only recently, the next wait doubles.
 func (g LeaderGroup) next(c Conditions) LeaderGroup {
 	held := c.Hold != "" || g.Shards > MaxGathered
 	switch {

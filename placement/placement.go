@@ -1,11 +1,16 @@
-// Package placement decides which brokers have the replicas and the leaderships of shards, and which
-// brokers vote in the metadata's raft. Its functions are pure: the result depends only on the
-// arguments, and not on the order of the shards, brokers or members.
-//
-// Each shard lives on a group of three brokers (groups.go). A copy is a new replica that is still catching up.
-//
-// The controller carries the decisions out. A broker never gets two replicas of the
+// Package placement decides which brokers have the replicas and the leaderships of shards, and which brokers vote in the
+// metadata's raft. Its functions are pure: the result depends only on the arguments, and not on the order of the shards, brokers
+// or members. The controller, which runs on the raft leader, carries the decisions out. A broker never gets two replicas of the
 // same shard.
+//
+// It uses these terms:
+//
+//   - A group is a set of three brokers that hold shards together (groups.go). A shard's home is the group that it is in or is
+//     moving to. A stray is a shard without a home.
+//   - A copy is a new replica that is still catching up. A Copier limits how many copies run at once.
+//   - A rebalance is an operator's request to even out all brokers. Otherwise shards move only to replace a replica, to get into
+//     a group, or to leave a disk that is above the high-water mark (space.go).
+//   - A disk's usage is the used share of its capacity, from 0 to 1.
 package placement
 
 import (

@@ -65,7 +65,8 @@ func (c *Copier) target(sh Shard) *Broker {
 			}
 		}
 	}
-	// Small differences of usage say less about the future than the number of replicas does.
+	// Compare usages in steps of 5 percentage points, because smaller differences say less about a disk's future than its number
+	// of replicas does.
 	fill := func(b *Broker) int { return int(20 * space.disk(b.Node).Usage()) }
 	isBetter := func(b, than *Broker) bool {
 		return than == nil || cmp.Or(

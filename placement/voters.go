@@ -142,6 +142,10 @@ func names(nodes []string) string {
 // Voters returns the next change towards the wanted voters: enough of them, spread over the zones,
 // and none dead or draining. Unless there are too many voters, a dead or draining voter keeps its
 // vote until another member has been promoted, because fewer voters would survive fewer failures.
+//
+// The steps are, by priority: remove a member that has left the cluster; demote a surplus voter, if allowed; promote a member if
+// too few voters stay; promote a member to balance the zones. The raft leader first transfers its leadership instead of being
+// removed or demoted.
 func Voters(members []Member) VoterChange {
 	members = slices.SortedFunc(slices.Values(members), func(x, y Member) int { return cmp.Compare(x.ID, y.ID) })
 	v := sortVoters(members)

@@ -18,6 +18,9 @@ const (
 
 // Weights returns the weights of brokers with these capacities, by node. It returns the previous weights if they are about
 // right, and nil if all are equal.
+//
+// The previous weights are about right if all brokers have nearly the same ratio of capacity to weight. For new weights, the
+// brokers are sorted by capacity, and each gets the previous broker's weight unless its disk exceeds that by more than sameSize.
 func Weights(previous, capacities map[string]int64) map[string]int64 {
 	var ratios []float64
 	for node, capacity := range capacities {
@@ -81,7 +84,8 @@ func shares(brokers []Broker, size, perZone int) []float64 {
 // A claim asks for a share in proportion to its weight, up to a limit.
 type claim struct{ weight, most, share float64 }
 
-// divide sets the shares of claims so that they add up to total.
+// divide sets the shares of claims so that they add up to total. It begins with the claims that reach their limits first, so that
+// the later claims divide what those leave.
 func divide(total float64, claims []*claim) {
 	weights := 0.0
 	for _, c := range claims {

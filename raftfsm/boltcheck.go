@@ -7,6 +7,21 @@ import (
 	"os"
 )
 
+// A bbolt file is an array of pages. Pages 0 and 1 are meta pages, which transactions write in turn. The other pages in use form
+// B+trees, one for each bucket. A page that needs more room continues in the overflow pages that follow it. Numbers are
+// little-endian on the supported platforms. Each field below has its offset in bytes:
+//
+//	page header:     0 id u64 | 8 flags u16 | 10 element count u16 | 12 overflow pages u32
+//	meta:            0 magic u32 | 4 version u32 | 8 page size u32 | 12 flags u32 | 16 root page u64 |
+//	                 24 sequence u64 | 32 freelist page u64 | 40 page count u64 | 48 transaction id u64 |
+//	                 56 FNV-1a checksum u64 of the previous bytes
+//	branch element:  0 pos u32 | 4 key size u32 | 8 child page u64
+//	leaf element:    0 flags u32 | 4 pos u32 | 8 key size u32 | 12 value size u32
+//
+// A meta page has a header and the 64 bytes of meta. A branch or leaf page has a header, all its elements, and then each
+// element's key and value without gaps. pos is the distance from an element to its key. A branch element's key is the first key
+// of its child.
+
 // checkBolt checks the structure of all reachable pages in a bbolt file, without using bbolt. It
 // fails with Kind Corrupt at the first invalid page. bbolt trusts its pages: a damaged page can make
 // bbolt read outside the file, or panic in a goroutine where we cannot recover.
@@ -29,11 +44,11 @@ const (
 	boltMagic     = 0xED0CDAED
 	boltVersion   = 2
 	boltHeader    = 16 // size of a page header: id u64 | flags u16 | count u16 | overflow u32
-	boltElem      = 16
-	boltBranch    = 1
-	boltLeaf      = 2
-	boltMaxDepth  = 32
-	boltSubBucket = 1 // flag of a leaf element
+	boltElem      = 16 // size of a branch or leaf element
+	boltBranch    = 1  // flag of a page
+	boltLeaf      = 2  // flag of a page
+	boltMaxDepth  = 32 // bounds the recursion; real trees are far shallower
+	boltSubBucket = 1  // flag of a leaf element
 )
 
 type boltWalk struct {
@@ -50,6 +65,7 @@ func (w *boltWalk) meta() (root uint64, err error) {
 	le := binary.LittleEndian
 	found, newest := false, uint64(0)
 	for i := range 2 {
+		// The second meta page is one page into the file. If the first is invalid, assume bbolt's default page size.
 		at := 0
 		if i == 1 {
 			if w.pageSize == 0 {
@@ -107,6 +123,8 @@ func (w *boltWalk) page(id uint64, first, limit []byte, depth int) error {
 	if err != nil {
 		return err
 	}
+	// bbolt rounds the size of the contents up to whole pages. More than a page of unused space means a wrong element count or a
+	// wrong number of overflow pages.
 	if used > uint64(len(body)) || used+w.pageSize < uint64(len(body)) {
 		return corrupt(w.path, "page %d has %d bytes in %d overflow pages", id, used, overflow)
 	}
@@ -122,6 +140,8 @@ func (w *boltWalk) elements(id uint64, body, first, limit []byte, depth int) (us
 		return 0, corrupt(w.path, "page %d has flags %#x", id, flags)
 	}
 	used = boltHeader + count*boltElem
+	// bbolt removes empty pages from a tree, so only the root leaf of an empty bucket has no elements. Only a root has no first
+	// key.
 	mayBeEmpty := flags == boltLeaf && first == nil
 	if (count == 0 && !mayBeEmpty) || used > uint64(len(body)) {
 		return 0, corrupt(w.path, "page %d has %d elements", id, count)
@@ -149,6 +169,8 @@ func (w *boltWalk) elements(id uint64, body, first, limit []byte, depth int) (us
 			return 0, corrupt(w.path, "page %d: key %d is out of order", id, i)
 		}
 		before = key
+		// A child's keys are limited by the next element's key. So each child is checked one iteration later, and the last after
+		// the loop.
 		switch elemFlags := le.Uint32(elem); {
 		case flags == boltBranch:
 			if i > 0 {

@@ -12,7 +12,8 @@ const (
 	trailingLarge = 2 * maxProposals
 )
 
-// compactLoop takes a snapshot after every Config.logBytes bytes of commands.
+// compactLoop takes a snapshot after every Config.logBytes bytes of commands. For that snapshot, it lowers the number of entries
+// that raft keeps in the log, because the usual number could keep most of those bytes.
 func (n *Node) compactLoop() {
 	for {
 		select {
@@ -26,6 +27,7 @@ func (n *Node) compactLoop() {
 	}
 }
 
+// reload changes the settings of the running raft.
 func (n *Node) reload(change func(*raft.ReloadableConfig)) {
 	n.reloading.Lock()
 	defer n.reloading.Unlock()

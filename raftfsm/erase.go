@@ -15,9 +15,12 @@ import (
 	"shardstream/metadata"
 )
 
-// After a purge, each node erases the texts of deleted channels from its own files (I31). It redacts the log's entries instead
-// of deleting them, because a short log would make a lagging node need a snapshot. It copies the log to a new file, because
-// bbolt leaves old bytes in its free pages.
+// The commands of a channel, which delivers a stream to S3 or Iceberg, contain texts that can quote records, such as error
+// messages. These texts must not outlast the stream's purge, which is its final removal from the metadata (I31). So after a
+// purge, each node erases the texts of deleted channels from its own files.
+//
+// The node redacts the log's entries instead of deleting them, because a short log would make a lagging node need a snapshot. It
+// copies the log to a new file, because bbolt leaves old bytes in its free pages.
 
 const (
 	// erasePause is the least time between two erasures, so that a series of purges shares them.
@@ -51,7 +54,8 @@ func (n *Node) eraseLoop() {
 	}
 }
 
-// erase takes its snapshot last, so that a node that crashes earlier replays the purge.
+// erase rewrites the log, takes a new snapshot, and deletes the older snapshots, which may have the texts too. The snapshot comes
+// after the rewrite, so that a node that crashes in between replays the purge and erases again.
 func (n *Node) erase() error {
 	if err := n.store.rewrite(n.State(), n.failure.cfg.Replace); err != nil {
 		return err
@@ -89,9 +93,10 @@ func (r redactor) read(s *store, index uint64) (_ *raft.Log, changed bool, _ err
 // hasTexts reports whether an entry has texts of a channel that the state has removed.
 func (s *store) hasTexts(state *metadata.State) bool {
 	r := newRedactor(state)
-	first, last, _ := s.bounds() // a failed store stops the node
+	// Errors can be ignored here: the store has already reported them as fatal, unless an entry was merely compacted meanwhile.
+	first, last, _ := s.bounds()
 	for i := first; i > 0 && i <= last; i++ {
-		if _, changed, _ := r.read(s, i); changed { // so does a failed read, unless the entry was compacted
+		if _, changed, _ := r.read(s, i); changed {
 			return true
 		}
 	}
@@ -112,8 +117,10 @@ func redactedCommand(data []byte, channels map[string]bool) ([]byte, error) {
 	return proto.Marshal(c)
 }
 
-// rewrite replaces the log's file with a redacted copy. Appends wait only for the entries that have arrived during the copy.
-// Only an error after the rename is permanent.
+// rewrite replaces the log's file with a redacted copy, in two passes. The first pass copies the log while raft keeps appending.
+// The second blocks appends, copies the entries that have arrived meanwhile, and renames the copy. A pass can only add entries,
+// so rewrite fails if raft has deleted any in between, and eraseLoop retries. An error before the rename leaves the store intact.
+// An error after it stops the node.
 func (s *store) rewrite(state *metadata.State, replace func(from, to string) error) error {
 	path := filepath.Join(filepath.Dir(s.path), newBoltFile)
 	if err := os.RemoveAll(path); err != nil {
@@ -173,7 +180,8 @@ func (s *store) extendCopy(path string, r redactor) error {
 	})
 }
 
-// copyStableValues keeps the values that only bbolt has, in the directory of an early release. Only rewrite changes s.bolt.
+// copyStableValues copies the term and the vote that early releases stored in bbolt, because the mark may lack them. It reads
+// s.bolt without a lock, because it runs within rewrite, and only rewrite changes that field.
 func (s *store) copyStableValues(to boltStore) error {
 	for _, key := range stableKeys {
 		value, err := s.bolt.Get([]byte(key))

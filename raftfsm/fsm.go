@@ -31,6 +31,8 @@ type fsm struct {
 	bytes    int           // bytes applied since the last signal on large
 	large    chan struct{} // wakes compactLoop when bytes reaches limit
 
+	// The remaining fields decide when to request an erasure of the texts of deleted channels; see erase.go.
+	//
 	// channels has the ids of the channels that have existed since the last request for an erasure.
 	channels map[string]bool
 	// isHistoryUnknown means that the state has come from a snapshot since that request, so that channels may be incomplete.
@@ -128,6 +130,8 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	before, _ := f.state.load()
 	f.state.publish(s)
 	f.reached(s.Index())
+	// The snapshot hides which channels the skipped entries have deleted. If a leader's snapshot skips the purge of a stream,
+	// this node will never apply that purge, so it must erase its old files now.
 	f.isHistoryUnknown = true
 	if f.started.Load() && s.PurgedStreams() > before.PurgedStreams() {
 		f.requestErasure(s)

@@ -26,8 +26,9 @@ type Contents struct {
 	GRPCAddress         string // of the node's last registration; only Verify sets it
 }
 
-// Verify reads a whole raft directory and fails with Kind Corrupt if it finds
-// damage. The directory must not be in use.
+// Verify reads a whole raft directory and fails with Kind Corrupt if it finds damage. The directory must not be in use. If it
+// can't decode an intact snapshot, as from a newer release, it returns only the highest possible incarnation, which is a valid
+// upper bound.
 func Verify(dir, node string) (c Contents, err error) {
 	errNewer := errors.New("a newer release wrote the snapshot")
 	err = readDir(dir, func(meta *raft.SnapshotMeta, state *metadata.State, err error) error {
@@ -54,6 +55,8 @@ func Verify(dir, node string) (c Contents, err error) {
 		if b := command.GetRegisterBroker().GetBroker(); b.GetNodeId() == node {
 			c.GRPCAddress = b.GetGrpcAddress()
 		}
+		// Each accepted registration raises the node's incarnation by one. The commands are not applied here, so all count as
+		// accepted.
 		switch r := command.GetRegisterBroker(); {
 		case r.GetBroker().GetNodeId() != node:
 		case r.ExpectedIncarnation == nil: // older releases do not set this field

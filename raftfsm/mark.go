@@ -23,21 +23,22 @@ type marks struct {
 // values holds the stable store's values, in the order of stableKeys.
 type values [len(stableKeys)][]byte
 
-// mark stores the marks and the stable values in one file, so that a vote costs
-// one sync. Writes alternate between pages 0 and 1, so a torn write leaves the
-// previous page intact. Pages 2 and 3 are copies that protect against damage.
+// mark is a small file beside the log. It lets the store detect that bbolt has lost a transaction, which bbolt itself can't. It
+// stores the marks and the stable values (raft's term and vote) together, so that a vote costs one sync.
+//
+// Each write has the next generation number, and goes to page generation%2, so a torn write leaves the previous page intact.
+// Pages 2 and 3 are copies of pages 0 and 1 that protect against corruption. The valid page with the highest generation counts.
 // The layout is:
 //
 //	page:   slot | values
 //	slot:   magic u32 | generation u64 | first u64 | last u64 | term u64 | 3 × stable u64 | CRC32C u32
 //	values: generation u64 | 3 × (length u16 | value) | CRC32C u32
 //
-// All numbers are big-endian. Early releases wrote only the slots of pages 0 and 1. If the slot
-// and the values have different generations, the values are stale, and the store uses the values in
-// bbolt.
+// All numbers are big-endian. Early releases wrote only the slots of pages 0 and 1. If the slot and the values have different
+// generations, the values are stale, and the store uses the values in bbolt.
 //
-// The store writes the mark after it appends entries and before it deletes
-// entries. An intact log thus holds at least the entries that the mark records.
+// The store writes the mark after it appends entries and before it deletes entries. An intact log thus holds at least the entries
+// that the mark records.
 type mark struct {
 	marks
 	values values
@@ -181,6 +182,7 @@ func encodePage(m marks, vals values, gen uint64) ([]byte, error) {
 	be := binary.BigEndian
 	page := be.AppendUint64(encodeSlot(m, gen), gen)
 	for i, v := range vals {
+		// The margin leaves room for the length fields and the checksum.
 		if len(page)+len(v) > slotStep-64 {
 			return nil, stream.Errorf(stream.Invalid, "raftfsm.Set", "the value of %s has %d bytes", stableKeys[i], len(v))
 		}
@@ -201,6 +203,7 @@ func decodePage(page []byte) (m marks, vals values, gen uint64, ok bool) {
 	for i := range vals {
 		size := int(be.Uint16(page[at:]))
 		at += 2
+		// The next length field, or the checksum, must still be inside the page.
 		if at+size > len(page)-8 {
 			return m, values{}, gen, false
 		}

@@ -3,6 +3,10 @@
 // (I13, I14).
 //
 // Package metadata defines the state and the effect of each command.
+//
+// The mark is a file that records how far the log has durably advanced (mark.go). The stable values are raft's current term and
+// last vote. A muted node has closed its raft connections, so that its peers take it for dead (stall.go). Labels such as (I13)
+// name the invariant that a rule upholds.
 package raftfsm
 
 import (
@@ -282,6 +286,7 @@ type failure struct {
 	stop raft.Future // result of the first Shutdown; later calls return futures that do not wait
 }
 
+// tell reports a fatal error. Only the first call has an effect.
 func (f *failure) tell(err error) {
 	f.mu.Lock()
 	first := f.err == nil
@@ -297,6 +302,7 @@ func (f *failure) tell(err error) {
 	}
 }
 
+// watch sets the raft to stop, and stops it at once if an error came during its start.
 func (f *failure) watch(r *raft.Raft) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -366,6 +372,8 @@ func bootstrap(conf *raft.Config, logs *store, snaps *snapStore, trans raft.Tran
 	if err != nil {
 		return err
 	}
+	// BootstrapCluster writes term 1 and then the first entry. It refuses a store that has a term, so reset a term 1 without an
+	// entry.
 	if term > 1 {
 		return corrupt(logs.path, "it has no entry, but is in term %d", term)
 	}

@@ -8,10 +8,12 @@ import (
 	"syscall"
 )
 
-// Spender calls write, and may free disk space and call it again if it finds the disk full (I30).
+// Spender calls write. If write finds the disk full, the Spender may give up space that the node has reserved for this case, and
+// call write again. So a node with a full disk can still commit the commands that free space (I30).
 type Spender func(write func() error) error
 
-// do calls write through the Spender, which may be nil. It never repeats a failed sync (I15).
+// do calls write through the Spender, which may be nil, and returns the error of the last call. The Spender sees only errors
+// after which a retry is safe. A failed sync is not among them, because the kernel may have dropped the unwritten data (I15).
 func (spend Spender) do(write func() error) (err error) {
 	if spend == nil {
 		return write()

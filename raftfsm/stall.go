@@ -73,13 +73,15 @@ func (n *Node) stallLoop() {
 	muted := false
 	for {
 		select {
-		case <-time.After(time.Until(time.Now().Truncate(stallTick).Add(stallTick))): // together with the broker's beats
+		// Ticks are aligned to the clock, as the broker's heartbeats are, so that an idle process wakes once for both.
+		case <-time.After(time.Until(time.Now().Truncate(stallTick).Add(stallTick))):
 		case <-n.stopped:
 			return
 		}
 		stalled := n.StoreStalled()
 		limit := max(stallLimit, min(stallSyncs*n.store.syncTime(), longestElection))
 		r, _ := n.role.load()
+		// A muted leader soon steps down, but stays muted until its disk responds.
 		if want := stalled > limit && (r.leading || muted); want != muted {
 			muted = want
 			n.layer.mute(muted)

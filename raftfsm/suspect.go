@@ -15,9 +15,9 @@ const (
 	raftTimeout = time.Second
 	leaderLease = 500 * time.Millisecond
 
-	// leaderQuiet is how long a follower must be without a message from the leader before a
-	// suspicion counts. It exceeds the longest pause between heartbeats, raftTimeout/5. The read
-	// lease also depends on it; see DESIGN.md.
+	// leaderQuiet is how long a follower must be without a message from the leader before a suspicion counts. It exceeds the
+	// longest pause between heartbeats, raftTimeout/5. It is also part of the time that must pass before a new raft leader fences
+	// a broker, within which that broker's lease to serve reads must have expired. So lowering it can allow stale reads.
 	leaderQuiet = 300 * time.Millisecond
 	pollEvery   = 25 * time.Millisecond
 	pollTimeout = 100 * time.Millisecond // how long a poll waits for voters that do not answer
@@ -69,6 +69,8 @@ func (t *transport) admitPreVote(r *raft.Raft, c *raft.RequestPreVoteRequest) bo
 	return electionBegan == nil || time.Since(*electionBegan) > leaderQuiet
 }
 
+// suspectLoop tries an early election every pollEvery while the leader is suspected. It also adapts raft's election timeout to
+// the speed of the disk.
 func (n *Node) suspectLoop() {
 	ticker := time.NewTicker(followDiskEvery)
 	defer ticker.Stop()

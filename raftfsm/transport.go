@@ -103,6 +103,8 @@ func (t *transport) receive() {
 			case *raft.InstallSnapshotRequest:
 				beat := &raft.AppendEntriesRequest{RPCHeader: c.RPCHeader, Term: c.Term}
 				t.deliver(raft.RPC{Command: beat, RespChan: make(chan raft.RPCResponse, 1)})
+				// A snapshot is late if this node has already stored or applied its last entry. LastIndex covers the exception
+				// above.
 				var entry raft.Log
 				stored := t.logs.GetLog(c.LastLogIndex, &entry) == nil && entry.Term == c.LastLogTerm
 				if (stored || c.LastLogIndex <= min(r.AppliedIndex(), r.LastIndex())) && c.Term >= r.CurrentTerm() {

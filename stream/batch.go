@@ -198,6 +198,9 @@ func (b Batch) Records() func(yield func(Offset, Record) bool) {
 
 // Excerpt returns a copy of a plain batch's records from an offset on, as many as fit into limit bytes. It returns
 // nil if the copy would have none.
+//
+// The copy has the fixed header, the origins of the chosen records if the batch has origins, and those records. It omits the
+// table of sections, which describes only the whole batch.
 func (b Batch) Excerpt(from Offset, limit int) Batch {
 	switch from = max(from, b.Base()); {
 	case from >= b.End():
@@ -321,6 +324,8 @@ func (b Batch) checkRecords() error {
 			return err
 		}
 	}
+	// Only plain records can be walked here. For an encrypted batch, the sizes must be plausible. A compressed batch that is not
+	// encrypted also has a list of the records' sizes, which must add up.
 	switch count, rest := b.Count(), len(b)-b.prefixLen(); {
 	case b.isPlain() && rest >= 0:
 		return b.walkRecords()

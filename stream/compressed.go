@@ -37,7 +37,8 @@ func (b Batch) UncompressedLen() int {
 	return b.headerLen() + b.RecordBytes()
 }
 
-// CompressSpace returns the capacity with which Compress needs no other memory.
+// CompressSpace returns the capacity with which Compress needs no other memory. Each record adds 2 bytes for its ordinal and at
+// most 4 for its size. The other terms allow for the codec's overhead on data that does not compress.
 func (b Batch) CompressSpace() int { return len(b) + len(b)/128 + 6*b.Count() + 64 }
 
 // Compress returns a compressed copy of a plain batch, which needs a new Stamp. It overwrites the capacity of

@@ -26,7 +26,8 @@ func Waiting[S Relative](shards []S, unfinished func(S) bool) map[uint32]bool {
 	return waits
 }
 
-// Inherit raises a shard's time to those of its parents, whose leaders' clocks may have been ahead.
+// Inherit raises a shard's entry in times, which is by shard number, to the entries of its parents. The parents' leaders may have
+// had clocks that were ahead. Call it for parents before their children.
 func Inherit(times map[uint32]int64, s Relative) {
 	for _, parent := range s.GetParents() {
 		times[s.GetNumber()] = max(times[s.GetNumber()], times[parent])

@@ -19,9 +19,10 @@ import (
 // decides when the records expire.
 const OriginSize = 32
 
-// A batch with FlagPromotedSecond has records that clients have put after a mirror's promotion. PromotedSecondSize bytes extend its
-// header: the creation second of their sequence numbers, which is later than that of each copied record (M6). Each batch
-// carries that second, so its numbers stay the same even if a recovery or a restore loses the promotion in the metadata.
+// A batch with FlagPromotedSecond has records that clients have put after a mirror's promotion. Their counters are this cluster's
+// offsets, which can be below the counters of the copied records. To sort after those, their sequence numbers get a later second
+// of creation, the promoted second (M6). It extends the header by PromotedSecondSize bytes. Each batch carries that second, so
+// its numbers stay the same even if a recovery or a restore loses the promotion in the metadata.
 const PromotedSecondSize = 8
 
 // Origin is what clients know a record by, besides its shard. In a shard, numbers increase, and arrival

@@ -61,7 +61,8 @@ func ContinuationSequence(shard uint32, created int64, next Offset, second int64
 	return SequenceNumber{Created: created, Shard: shard, Counter: uint64(next), Arrival: second, Behind: true}
 }
 
-// IssuedByMs returns the latest cluster time at which the number can have been issued. An arrival time can be a second behind it.
+// IssuedByMs returns the latest cluster time at which the number can have been issued. That is the end of the second after
+// Arrival, because a record's arrival time can lag cluster time by up to a second.
 func (s SequenceNumber) IssuedByMs() int64 { return (s.Arrival+2)*1000 - 1 }
 
 // String returns the 56-digit decimal form.
@@ -91,6 +92,7 @@ func ParseExactSequence[T string | []byte](text T) (s SequenceNumber, ok bool) {
 		return s, false
 	}
 	var w [3]uint64
+	// Read the digits in four groups of 14, and compute w = w*10^14 + group across the three words.
 	for from := 0; from < len(text); from += 14 {
 		var carry uint64
 		for i := from; i < from+14; i++ {
@@ -109,6 +111,7 @@ func ParseExactSequence[T string | []byte](text T) (s SequenceNumber, ok bool) {
 		Created: int64(w[2] >> 20 & (1<<36 - 1)), Shard: uint32(w[0] >> 4), Counter: (w[1]>>16 | w[2]<<48) & MaxCounter,
 		Arrival: int64(w[0]>>36 | w[1]&0xff<<28), Behind: w[1]>>8&1 != 0,
 	}
+	// Encoding the fields again checks all the constant and redundant bits.
 	return s, s.words() == w && s.Created < maxCreated
 }
 
@@ -171,6 +174,7 @@ func ParseSequence(s string) (ParsedSequence, error) {
 		}
 	}
 	n, _ := new(big.Int).SetString(s, 10)
+	// A small number gets the leading hexadecimal digit 1 of the layout of 2013, so that it parses as version 0.
 	if n.Cmp(two124) < 0 {
 		n.Add(n, two124)
 	}

@@ -4,6 +4,10 @@
 // It has no I/O, clocks or goroutines, and imports only the standard library and two codecs.
 // Each concept has its own type, so the compiler refuses an offset where an
 // epoch belongs, or a stream's id where a replica's belongs.
+//
+// A mirror is a stream that copies the records of another cluster's stream, its source, and keeps their sequence numbers. A
+// promotion ends the copy, and lets the mirror take puts. A plain batch is neither compressed nor encrypted. Labels such as (I22)
+// name the invariant that a rule upholds.
 package stream
 
 import (

@@ -51,6 +51,7 @@ func (h *History) NextReshard(r Rules, shards []Shard, need Need, nowMs int64) P
 	}
 	h.updatePeak(r, demand, packed, nowMs)
 	peak := h.peak()
+	// A shard can take twice the split rate, so a warm rate needs only the shards for half of it.
 	wanted := min(r.MaxShards, max(r.shardsFor(peak.Demand), r.shardsFor(float64(need.WarmRate)/2)))
 	room := min(need.Room, r.MaxShards-len(shards))
 	surplus := len(shards) - max(MinShards, wanted)
@@ -70,7 +71,7 @@ func (h *History) NextReshard(r Rules, shards []Shard, need Need, nowMs int64) P
 	return Plan{Merges: l.merges(surplus)}
 }
 
-// A look is the shards of a stream and their loads at one moment.
+// A look is a snapshot of a stream's shards and their loads, from which NextReshard makes one decision.
 type look struct {
 	rules  Rules
 	even   bool // see Need.Even
@@ -137,7 +138,8 @@ func (l *look) splits(wanted, room int) []uint32 {
 
 func (l *look) width(i int) stream.HashKey { return l.shards[i].Keys.End.Sub(l.shards[i].Keys.Start) }
 
-// divisible reports whether splitting a shard may spread its demand.
+// divisible reports whether splitting a shard may spread its demand. A range of at most 2^64 hash keys is never split: it is so
+// small a part of all 2^128 keys that it hardly has two partition keys.
 func (l *look) divisible(i int) bool {
 	return l.width(i).Hi > 0 && (l.even || !l.alone(i))
 }
@@ -153,6 +155,8 @@ func (l *look) alone(i int) bool {
 	compareEnd := func(s Shard, k stream.HashKey) int { return s.Keys.End.Compare(k) }
 	from, _ := slices.BinarySearchFunc(l.shards, s.Origin.Start, compareEnd)
 	to, ends := slices.BinarySearchFunc(l.shards, s.Origin.End, compareEnd)
+	// The shards from and to contain the two ends of the origin's range. Add up the demand in that range: the shards [from, to),
+	// minus the part of the first that lies before the range, plus the part of the last that lies inside it.
 	all := l.before[to] - l.before[from]
 	if o := l.shards[from].Keys; o.Start.Less(s.Origin.Start) {
 		all -= l.loads[from].average() * share(stream.HashRange{Start: o.Start, End: s.Origin.Start}, o)

@@ -2,6 +2,9 @@
 //
 // The budgets are ceilings for different kinds of load, which rarely peak together, so a gateway's sum exceeds its limit.
 // A test bounds that overcommit. docs/reference/limits.md lists the sizes for operators.
+//
+// Most budgets are a fraction of the limit. A lower bound makes the largest single request or batch fit, and an upper bound stops
+// the growth on large machines.
 package memplan
 
 import (

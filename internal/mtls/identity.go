@@ -234,6 +234,7 @@ func (b *bundle) verify(chain []*x509.Certificate, roles []Role, now time.Time) 
 		return expiry, fmt.Errorf("%s has the wrong role: its subject has OU=%s, but needs OU=%s",
 			name, strings.Join(leaf.Subject.OrganizationalUnit, "+"), roles[0].Unit())
 	}
+	// A path is valid until its first certificate expires, and one valid path is enough.
 	for _, path := range paths {
 		first := slices.MinFunc(path, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
 		if first.NotAfter.After(expiry) {

@@ -19,7 +19,7 @@ type Budget struct{ bytes rate.Limiter }
 // NewBudget returns a full budget.
 func NewBudget() *Budget { return &Budget{*rate.NewLimiter(budgetRate, budgetBurst)} }
 
-// Admit pays for the shortest measurement of some paths, and reports whether it could.
+// Admit takes the bytes for the shortest measurement of this many paths from the budget, and reports whether it had them.
 func (b *Budget) Admit(paths int) bool { return b.bytes.AllowN(time.Now(), paths*MinMeasurement) }
 
 // HasSpare reports whether the budget has more than its reserve.

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// distanceMemory is how long a round trip counts at least. After twice that time, a longer route counts as distance.
+// distanceMemory is the length of a period. A Distance keeps the shortest round trip of the current and the previous period, so
+// after a change to a longer route, the result follows within two periods.
 const distanceMemory = 5 * time.Minute
 
 // Distance tracks the round-trip time of a path without its queues, as the shortest recent round trip. The zero value is

@@ -1,4 +1,6 @@
 // Package netpath measures the network path to a broker, and tunnels a connection through one.
+//
+// An echo is a call in which the broker sends the request's bytes back.
 package netpath
 
 import (
@@ -18,7 +20,8 @@ const (
 	// MinEcho and MaxEcho bound the bytes of one echo.
 	MinEcho = 64 << 10
 	MaxEcho = 2 << 20
-	// minEchoes show a path's throughput, and need no spare budget. Packet loss takes many more, because it stalls only a few.
+	// minEchoes is the number of echoes that every measurement makes, and is enough to show throughput. Packet loss stalls only a
+	// few echoes, so it takes many more to show, and those are made only while the budget has bytes to spare.
 	minEchoes = 4
 	// MinMeasurement and MaxMeasurement bound the bytes of all echoes. A measurement also ends after maxEchoing.
 	MinMeasurement = minEchoes * MinEcho
@@ -61,8 +64,11 @@ func Measure(ctx context.Context, conn grpc.ClientConnInterface, budget *Budget,
 	}
 	slices.Sort(times)
 	median := times[len(times)/2]
-	transfer := max(median-empty, median/2, time.Microsecond) // the empty echo may have waited in a queue
+	// The empty echo gives the path's latency, and the rest of the median is the transfer. But the empty echo may have waited in
+	// a queue, so at most half of the median is subtracted.
+	transfer := max(median-empty, median/2, time.Microsecond)
 	result := &pb.PathTimes{MeanNs: int64(total) / int64(len(times)), SlowestNs: int64(max(empty, slices.Max(times)))}
+	// A single echo has timed out, and shows no throughput. Each echo carries the data in both directions.
 	if len(times) > 1 {
 		result.BytesPerSecond = float64(2*len(data)) / transfer.Seconds()
 	}

@@ -50,6 +50,8 @@ func CopyOut(to io.WriteCloser, tunnel TunnelEnd) {
 }
 
 // DialThrough connects to a broker's address through another broker. The result owns relay, which is closed after an error too.
+//
+// The tunnel's first message has the address, and the relay's first response confirms the connection. ctx limits only this setup.
 func DialThrough(ctx context.Context, relay *grpc.ClientConn, address string) (net.Conn, error) {
 	stop := context.AfterFunc(ctx, func() { _ = relay.Close() })
 	defer stop()

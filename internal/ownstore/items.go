@@ -24,7 +24,7 @@ const (
 	CodeNoTable = "ResourceNotFoundException"
 )
 
-// TableOf returns the name of the table that has a group.
+// TableOf returns the name of the table that has a group. Any unknown group, including "", selects the table of checkpoints.
 func TableOf(group string) string {
 	if group == AssignmentsGroup || group == MirrorsGroup {
 		return Prefix + AssignmentsGroup
@@ -35,7 +35,7 @@ func TableOf(group string) string {
 	return Prefix + "checkpoints"
 }
 
-// Call returns an error for each refusal, except for the one with the code harmless.
+// Call sends a request. It returns an error for each refusal, except for the one whose code is harmless, which may be "".
 func (s Store) Call(ctx context.Context, request *pb.LeaseRequest, harmless string) (*pb.LeaseResponse, error) {
 	request.Caller = Prefix
 	r, err := s(ctx, request)

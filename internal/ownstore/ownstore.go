@@ -1,9 +1,13 @@
-// Package ownstore is the part of the lease store in which gateways keep their own state. It has the tables and builds
-// the requests. The packages below it hold one kind of state each: assignments, checkpoints and mirrorstate.
+// Package ownstore is the part of the lease store in which gateways keep their own state. The lease store is the cluster's
+// DynamoDB-style table store. This package has the tables and builds the requests. The packages below it hold one kind of state
+// each: assignments, checkpoints and mirrorstate.
 //
-// There are two tables, whose hash key is called the group. In one, the group is a mapping's id, with a checkpoint for
-// each shard. The other has AssignmentsGroup and MirrorsGroup. So one query shows who works on what, and too many
-// checkpoints can't keep a gateway from its beat. A third table appears when a mirror first replaces a lease table.
+// Each item has the hash key "group" and the range key "name". There are three tables:
+//
+//   - The checkpoints of event source mappings. The group is a mapping's id, and the name is a shard's number.
+//   - AssignmentsGroup and MirrorsGroup. One query shows which gateway works on what. The table is separate, so that too many
+//     checkpoints can't keep a gateway from writing its heartbeat.
+//   - SnapshotsGroup. This table is created when a mirror first replaces a lease table.
 package ownstore
 
 import (

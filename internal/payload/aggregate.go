@@ -9,6 +9,14 @@ import (
 	"shardstream/stream"
 )
 
+// The Kinesis Producer Library (KPL) packs several user records into one stored record, an aggregate. Its protobuf message has a
+// table of partition keys, a table of explicit hash keys, and the entries, each with its data and indexes into the tables. This
+// package calls those user records parts.
+//
+// The KPL fills an aggregate with the user records for one shard. If the shard is split meanwhile, the aggregate lands in a child
+// that owns only some of its keys. The KPL notices that and sends the user records again. The first aggregate is then called
+// resent, and readers must skip it to avoid duplicates.
+
 // AggregateMagic starts every aggregate. A protobuf message and its MD5 follow.
 const AggregateMagic = "\xf3\x89\x9a\xc2"
 
@@ -106,6 +114,7 @@ func mayBeFromKPL(s Stored) bool { return string(s.Key) == kplKey && s.ExplicitH
 // straddles reports whether the first user record belongs into a shard, and another one does not. The KPL routes an aggregate
 // by its first user record, so if that is in the wrong shard, somebody else has put the aggregate there.
 func (c *Content) straddles(shard stream.HashRange) bool {
+	// The zero range means an unknown shard, and a shard with all hash keys has no key outside it.
 	if shard == (stream.HashRange{}) || shard == (stream.HashRange{End: stream.MaxHashKey}) {
 		return false
 	}

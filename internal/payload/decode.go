@@ -1,8 +1,9 @@
 // Package payload turns a stored record into its user records. It has the only code that reads the three layers in which
-// producers wrap them: KPL aggregates, gzip, and several JSON values in one record.
+// producers wrap them: aggregates of the Kinesis Producer Library (KPL), gzip, and several JSON values in one record.
 //
-// Channels name parts of records by their indexes, and two releases may deliver the same round. So a change to what this
-// package yields needs a new keys.Version.
+// A channel, which delivers a stream to S3 or Iceberg, names user records by their Index. Gateways of two releases may write the
+// same range of records, and must then produce the same output. So a change to what this package yields needs a new keys.Version,
+// which is the version of the channels' rules.
 package payload
 
 import (

@@ -57,7 +57,8 @@ func gunzip(data []byte, limit int) (plain []byte, ok bool) {
 	if !IsGzip(data) {
 		return data, false
 	}
-	// The trailer has the size of the last member, which is usually the only one.
+	// The trailer has the decoded size of the last gzip member, which is usually the only one. The size is untrusted and decides
+	// the allocation below, so refuse one that deflate can't reach. The loop enforces the limit on the real size.
 	size := int64(binary.LittleEndian.Uint32(data[len(data)-4:]))
 	if size > int64(limit) || size > maxRatio*int64(len(data)) {
 		return data, false
@@ -71,6 +72,7 @@ func gunzip(data []byte, limit int) (plain []byte, ok bool) {
 	if d.gzip.Reset(&d.source) != nil {
 		return data, false
 	}
+	// The extra byte lets the read that finds the end proceed without growing the buffer.
 	plain = make([]byte, 0, size+1)
 	for {
 		plain = slices.Grow(plain, 1)

@@ -23,8 +23,10 @@ func JSONValues(data []byte) iter.Seq[[]byte] {
 	return nil
 }
 
-// isOneContainer reports whether data is one line that starts an object or an array, and has no value after it. It may
-// miss such a line, and checks no syntax, so it is several times as fast as a check of validity.
+// isOneContainer reports whether data is one line that starts an object or an array, and has no value after it. It checks no
+// syntax, so it is several times as fast as a check of validity. A second value could only begin after a closing bracket of the
+// first one's kind. So it is enough that each such bracket ends the data, or is followed by a comma or another closing bracket. A
+// space or a bracket inside a string can cause a false result, which only costs the caller a full check.
 func isOneContainer(data []byte) bool {
 	if !jsonscan.IsObject(data) && !jsonscan.IsArray(data) {
 		return false
@@ -72,8 +74,8 @@ func values(data []byte) iter.Seq[[]byte] {
 	}
 }
 
-// isJSONLines reports whether data has a line that is an object of its own. A line inside of a truncated array or
-// indented object is none.
+// isJSONLines reports whether data has a line that is a complete object. It returns false if the first line opens a value that
+// continues on later lines, because the objects on those lines are then elements of one truncated value.
 func isJSONLines(data []byte) bool {
 	first, _, _ := bytes.Cut(bytes.TrimLeft(data, jsonSpace), []byte("\n"))
 	first = bytes.TrimRight(first, jsonSpace)

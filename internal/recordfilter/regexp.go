@@ -23,7 +23,8 @@ const (
 type expression struct {
 	regexp       *regexp.Regexp
 	instructions int
-	// hints is empty, or each match contains one of them. They are found up to 50 times faster.
+	// hints is empty, or has texts of which each match contains at least one. A search for them is up to 50 times faster than the
+	// expression, so it rules out most data cheaply.
 	hints []*needle
 }
 
@@ -102,7 +103,8 @@ func (e *expression) matches(ctx context.Context, data []byte, scratch *[]byte) 
 }
 
 func (e *expression) matchesAsWritten(ctx context.Context, data []byte, scratch *[]byte) (bool, error) {
-	// For (?i), the long s and the Kelvin sign are cases of ASCII letters.
+	// Data without any hint can't match, with one exception: for (?i), the long s (U+017F) and the Kelvin sign (U+212A) match the
+	// letters s and k, which the hints' ASCII search does not know.
 	if len(e.hints) > 0 && !slices.ContainsFunc(e.hints, func(n *needle) bool { return n.isIn(data, scratch) }) &&
 		!bytes.Contains(data, []byte("\u017f")) && !bytes.Contains(data, []byte("\u212a")) {
 		return false, nil

@@ -54,6 +54,8 @@ func unescape(data []byte) []byte {
 	}
 }
 
+// isWrittenIn is like isIn, but does not decode the escapes of ASCII characters. The general method converts data to lower case
+// in scratch, and searches that. For an ASCII text, skimASCII first searches as much as it can without that copy.
 func (n *needle) isWrittenIn(data []byte, scratch *[]byte) bool {
 	if n.isASCII {
 		var found bool
@@ -70,6 +72,9 @@ func (n *needle) isWrittenIn(data []byte, scratch *[]byte) bool {
 
 // skimASCII compares a text only at places that have its first and its last byte. It returns the rest
 // of the data that it has not searched: the last few places, or more if those two bytes are too common.
+//
+// Each failed comparison costs up to len(text). allowance ends the skim when those costs reach the size of the data, which keeps
+// the whole search linear.
 func skimASCII(data, text []byte) (found bool, rest []byte) {
 	last := len(text) - 1
 	for allowance := len(data); len(data) >= last+8 && allowance > 0; allowance -= len(text) {
@@ -93,6 +98,8 @@ func findPair(xs, ys []byte, x, y byte) (at int, ok bool) {
 	wantX, wantY := uint64(x)*eachByte, uint64(y)*eachByte
 	xs = xs[:len(ys)]
 	for at = skipToPair(xs, ys, wantX, wantY); at <= len(ys)-8; at += 8 {
+		// A byte of differs is 0 where both bytes match. The next line is the usual test for a zero byte in a word: its lowest
+		// set bit is in the first such byte.
 		differs := ((binary.LittleEndian.Uint64(xs[at:at+8]) ^ wantX) | (binary.LittleEndian.Uint64(ys[at:at+8]) ^ wantY)) &^ caseBits
 		if zeros := (differs - eachByte) &^ differs & topBits; zeros != 0 {
 			return at + bits.TrailingZeros64(zeros)/8, true
@@ -106,7 +113,9 @@ const (
 	topBits  = 0x80 * eachByte
 )
 
-// lowerWord converts the ASCII letters among eight bytes.
+// lowerWord converts the ASCII letters among eight bytes to lower case. With the top bits cleared, the additions carry into no
+// other byte. They set a byte's top bit in fromA if the byte is at least 'A', and in afterZ if it is above 'Z'. For an ASCII byte
+// with only the first, the shift turns that bit (0x80) into the bit of lower case (0x20).
 func lowerWord(w uint64) uint64 {
 	low := w &^ topBits
 	fromA, afterZ := low+(0x80-'A')*eachByte, low+(0x80-'Z'-1)*eachByte

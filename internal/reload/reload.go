@@ -78,8 +78,8 @@ func (f *Files[T]) Err() error {
 // Together, these times stay below the second within which the help promises that a change takes effect.
 const (
 	readInterval = 700 * time.Millisecond
-	// settleTime is how long a changed file must stay the same. A file that is still being written can
-	// be valid, and lack a limit.
+	// settleTime is how long a changed file must stay the same before it is used. A half-written file can parse as valid,
+	// although it still lacks a later line that restricts access.
 	settleTime = 200 * time.Millisecond
 )
 
@@ -129,6 +129,7 @@ func (f *Files[T]) Refresh(ctx context.Context) {
 		f.failure.Store(nil)
 		return
 	}
+	// The files are unchanged, or are back at their last valid content. The latter undoes a Revoke.
 	if err == nil && now.equal(state{f.parsed, f.validSources()}) {
 		f.applied = now
 		f.current.Store(f.valid)
@@ -149,6 +150,7 @@ func (f *Files[T]) Refresh(ctx context.Context) {
 		return
 	}
 	f.failure.Store(&err)
+	// The files are unusable. Apply their revocations, once for each content.
 	if f.Revoke != nil && !now.equal(f.applied) && !isCutOff(now.contents[0], f.applied.contents[0]) {
 		f.applied = now
 		f.current.Store(f.Revoke(f.valid, now.contents[0]))

@@ -77,7 +77,8 @@ func hasLargeBatches(r *pb.ReadResponse, size int) bool {
 	return len(r.GetBatches()) > 0 && size/len(r.Batches) >= largeField
 }
 
-// shareBatches encodes the other fields first, and then refers to each batch without a copy.
+// shareBatches encodes the other fields first, and then refers to each batch without a copy. The result alternates between a
+// small buffer with a batch's tag and length, and the batch itself. The first small buffer also has the other fields.
 func shareBatches(r *pb.ReadResponse) (mem.BufferSlice, error) {
 	m := r.ProtoReflect()
 	batches, others := m.Descriptor().Fields().ByName("batches"), m.New()

@@ -11,17 +11,26 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// Held is a message to send whose memory is reserved. A send only queues a message, and a slow receiver leaves it there. So
-// the codec calls Release when gRPC has dropped the bytes.
+// Held is a message to send, for which the sender has reserved memory from a budget. A send only queues the message, and a slow
+// receiver leaves it in that queue. So the sender can't release the reservation when the send returns. The codec calls Release
+// instead, when gRPC has dropped the bytes.
 type Held struct {
 	Message any
 	Release func()
 	Space   *Space // if not nil, it may contain the message's batches, and the codec returns it
 }
 
-// minHeld is the size below which a message is not worth following.
+// minHeld is the size below which a message's reservation is released at once, because tracking it is not worth the cost.
 const minHeld = 16 << 10
 
+// marshalHeld encodes a Held message, and arranges for its release.
+//
+// gRPC has no callback for a sent message, but it returns each buffer to the buffer's pool. So marshalHeld wraps one buffer of
+// the result with a releaser as its pool. It chooses the last one that is large enough for gRPC to pool, because gRPC sends the
+// buffers in order. Without such a buffer, it releases at once.
+//
+// Batches in a Space are either sent from there, and the Space is returned with the release, or are copied, and the Space is
+// returned at once.
 func (c codec) marshalHeld(h Held) (mem.BufferSlice, error) {
 	release := h.Release
 	switch {
@@ -49,8 +58,9 @@ func (c codec) marshalHeld(h Held) (mem.BufferSlice, error) {
 	return parts, err
 }
 
-// canSendFromSpace reports whether gRPC may queue the batches without a copy. It must report the release of the last batch,
-// because another read then overwrites all of them. And a slow receiver must not hold much more memory than its message.
+// canSendFromSpace reports whether gRPC may queue the batches without a copy. The last batch must be large enough to carry the
+// releaser, because the next read overwrites the Space once it is returned. The Space must also be at most twice as large as the
+// message, so that a slow receiver does not hold much more memory than its message needs.
 func (h Held) canSendFromSpace() bool {
 	r, ok := h.Message.(*pb.ReadResponse)
 	if !ok {

@@ -11,6 +11,7 @@ var buffers pool
 // overwrite every byte that they use.
 type pool [bits.UintSize]sync.Pool
 
+// Get returns a buffer of this length, from the smallest class that is large enough.
 func (p *pool) Get(length int) *[]byte {
 	class := bits.Len(uint(max(length, 1) - 1))
 	b, ok := p[class].Get().(*[]byte)
@@ -21,6 +22,7 @@ func (p *pool) Get(length int) *[]byte {
 	return b
 }
 
+// Put rounds the capacity down to a class, so that a buffer of any origin is large enough for each Get from that class.
 func (p *pool) Put(b *[]byte) {
 	if cap(*b) > 0 {
 		p[bits.Len(uint(cap(*b)))-1].Put(b)

@@ -2,7 +2,8 @@ package rpc
 
 import "google.golang.org/grpc"
 
-// maxSpaceBuffers bounds what a Space holds. A read that passes over damage asks for many buffers.
+// maxSpaceBuffers bounds the pooled buffers that a Space holds, because a read that skips corrupt data asks for many. Beyond the
+// bound, Take allocates ordinary memory.
 const maxSpaceBuffers = 4
 
 // A Space is pooled memory into which a broker reads its disk. Such reads cause no garbage collections,

@@ -29,7 +29,9 @@ type batchCache struct {
 	isTimed bool // a timer will call forget
 }
 
-// decompress returns the records of a compressed batch. begins and ends report whether the page has its first and its last record.
+// decompress returns the records of a compressed batch. begins and ends report whether the page has the batch's first and its
+// last record. A page that ends the batch removes it from the cache, or decompresses into the response's borrowed memory.
+// Otherwise the result goes into the cache, and so needs memory of its own.
 func (a Response) decompress(b stream.Batch, begins, ends bool) (stream.Batch, error) {
 	if !begins || !ends {
 		if plain := unfinished.find(header(b), ends); plain != nil {
@@ -56,7 +58,8 @@ func (c *batchCache) find(key header, remove bool) stream.Batch {
 	return b
 }
 
-// add evicts at random. Readers take turns, so the oldest batch is usually the next one that is needed.
+// add evicts at random. Evicting the oldest batch would be the worst choice: readers take turns, so that batch is usually needed
+// next.
 func (c *batchCache) add(key header, b stream.Batch) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -74,6 +77,7 @@ func (c *batchCache) add(key header, b stream.Batch) {
 	}
 }
 
+// forget empties the whole cache, including recent batches. A reader that misses its batch only decompresses it again.
 func (c *batchCache) forget() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -1,5 +1,8 @@
-// Package shardread reads a shard at its leader. It is the one place that knows what a leader's answer
-// means, and how a stored batch becomes records. In a gateway, only gateway/cluster/reader calls it.
+// Package shardread reads a shard at its leader. It is the one place that knows what a leader's response means, and how a stored
+// batch becomes records. In a gateway, only gateway/cluster/reader calls it.
+//
+// The high watermark is the offset after a shard's last committed record. A hole is a range of offsets whose loss an operator has
+// accepted. A referral names batches that the reader should fetch from a follower instead of the leader.
 package shardread
 
 import (
@@ -77,10 +80,11 @@ type Response struct {
 	loan   *rpc.Loan // for unpacked batches; may be nil
 }
 
-// Read calls a leader. Offsets that the response passes over have expired, or are a hole whose loss an operator has accepted. Without
-// batches, no record exists up to the high watermark.
+// Read calls a leader. Offsets that the response passes over have expired, or are a hole. Without batches, no record exists up to
+// the high watermark. A refusal has the leader's Kind. options choose the memory for the batches.
 //
-// Read calls again if it must first reserve memory. A refusal has the leader's Kind. options choose the memory for the batches.
+// With r.Large, the leader does not send a batch that exceeds the reader's reservation, and reports its size in NeedsBytes
+// instead. Read then reserves that memory, and calls again.
 func Read(ctx context.Context, leader pb.DataClient, r Request, options ...grpc.CallOption) (Response, error) {
 	loan := rpc.LoanOf(options)
 	loan.Return()

@@ -11,8 +11,8 @@ import (
 	"unsafe"
 )
 
-// maxQuiet is the size in bytes of the largest quiet write. A larger write takes so long that other
-// goroutines should get the processor.
+// maxQuiet is the size in bytes of the largest quiet write, which is one that Go's scheduler does not see. A larger write takes
+// so long that other goroutines should get the CPU.
 const maxQuiet = 160 << 10
 
 // WithRawSyscalls returns a connection that behaves like conn, but hides its system calls from Go's scheduler.
@@ -59,8 +59,9 @@ func (t *transfer) call(trap, fd uintptr) bool {
 	}
 }
 
-// move reads or writes some of p. If the connection is closed or its deadline has passed, move returns 0
-// and no error. The ordinary method then returns the error that callers know.
+// move reads or writes some of p. whenReady is the RawConn's Read or Write, which calls t.try until the socket is ready. If the
+// connection is closed or its deadline has passed, move returns 0 and no error. The caller then falls back to the wrapped
+// connection, which returns the usual error for that case.
 func (c *quietConn) move(t *transfer, op string, whenReady func(func(uintptr) bool) error, p []byte) (int, error) {
 	t.bytes = p
 	defer func() { t.bytes = nil }()

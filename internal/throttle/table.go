@@ -25,7 +25,8 @@ type Table[K comparable, V any, P Idler[V]] struct {
 // At returns the state of a key, and creates it if necessary. The state is valid until
 // the next call.
 func (t *Table[K, V, P]) At(key K, now time.Duration) P {
-	// Each call can add a state, so the calls might never reach the whole length.
+	// A sweep visits all states, so the calls between two sweeps grow with their number. The threshold is half that number,
+	// because each call can add a state, and the calls would then never catch up with the whole number.
 	t.calls++
 	if t.calls > max(minSweep, len(t.states)/2) {
 		t.calls = 0

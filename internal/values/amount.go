@@ -40,11 +40,13 @@ func Duration(s string) (time.Duration, error) {
 		number, name := m[1], m[2]
 		unit := durationUnit(strings.ToLower(name))
 		switch {
+		// m[0] == s means that this part is the whole input. A bare zero needs no unit.
 		case m[0] == s && strings.Trim(s, "0.") == "":
 			return 0, nil
 		case name == "" && m[0] == s:
 			return 0, fmt.Errorf("add a unit, such as %ss, %[1]sm, %[1]sh or %[1]sd", number)
-		case name == "M" && sum%Day == 0 && m[0] == rest: // but 1H30M and 5M30S are clear
+		// A final M, alone or after whole days, could mean months. 1H30M and 5M30S clearly mean minutes.
+		case name == "M" && sum%Day == 0 && m[0] == rest:
 			return 0, errMonths
 		case unit == 0:
 			return 0, errDuration

@@ -109,7 +109,8 @@ func date(m []string, zone *time.Location) (time.Time, error) {
 	if utcName != "" || offsetHours != "" {
 		return t, nil
 	}
-	// On the day when the clocks change, a local time can occur twice or never.
+	// t has the wall time as if it were UTC. On the day when the clocks change, a local time can occur twice or never. So try the
+	// zone's offsets of a day earlier and a day later, and keep each result at which that offset really applies.
 	var readings []time.Time
 	for _, near := range []time.Duration{-Day, Day} {
 		_, seconds := t.Add(near).In(zone).Zone()

@@ -26,6 +26,7 @@ func (d digests) ofValue(m Member) string {
 	if digest, seen := d[place]; seen {
 		return digest
 	}
+	// The placeholder ends the recursion if an alias refers back to this node.
 	d[place] = ""
 	if m.Value.Kind == yaml.SequenceNode {
 		items, _ := m.Items()
@@ -56,7 +57,8 @@ func (d digests) ofFields(fields []Member) string {
 	return hashOfSet("fields", parts...)
 }
 
-// hashOfSet hashes parts of equal length, regardless of their order.
+// hashOfSet hashes parts regardless of their order. They are joined without a separator, so several parts must have equal
+// lengths.
 func hashOfSet(kind string, parts ...string) string {
 	slices.Sort(parts)
 	sum := sha256.Sum256([]byte(kind + strings.Join(parts, "")))

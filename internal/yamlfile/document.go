@@ -104,6 +104,7 @@ func (m Member) Text() (text string, err error) {
 // IsNull reports whether a node has no value.
 func IsNull(n *yaml.Node) bool { return n.ShortTag() == "!!null" }
 
+// target returns the node to which an alias refers, or else n.
 func target(n *yaml.Node) *yaml.Node { return cmp.Or(n.Alias, n) }
 
 // parserNoise matches the prefix of the parser's errors, and the name of an unknown anchor, which may be a secret.
@@ -115,7 +116,8 @@ func syntaxError(err error, text []byte) error {
 	if i := slices.IndexFunc(lines, isNotUTF8); i >= 0 {
 		return fmt.Errorf("line %d: this is not UTF-8: save the file as UTF-8", i+1)
 	}
-	// The parser names the start of the enclosing block, or no line. The mistake ends the shortest text with the same error.
+	// The parser's error names the start of the enclosing block, or no line. So search for the shortest prefix of the file that
+	// fails with the same error: its last line has the mistake.
 	line := 1 + sort.Search(len(lines)-1, func(i int) bool { return failsWith(err, lines[:i+1]) })
 	return fmt.Errorf("line %d: the YAML here or below is not valid: %s; use plain spaces instead of tabs or no-break spaces, "+
 		"and quote values that have special characters", line, withoutKeys(parserNoise.ReplaceAllString(err.Error(), "")))
@@ -133,7 +135,7 @@ func failsWith(want error, lines []string) bool {
 	}
 }
 
-// longWord matches a key that stands where a name belongs.
+// longWord matches what may be a secret key. An error quotes the names of fields, and a misplaced secret can be taken for a name.
 var longWord = regexp.MustCompile(`[A-Za-z0-9+/=]{40,}`)
 
 // withoutKeys returns a message as one line, and without what may be a secret key.

@@ -11,6 +11,10 @@ import (
 	"shardstream/internal/values"
 )
 
+// This file finds out which entries an invalid file still contains. A server keeps using the last valid version of a file with
+// keys or permissions, but an entry that the operator has removed must be revoked even if the edit has a mistake elsewhere. The
+// caller compares the digests of the entries in use with those found here.
+
 // Entries has the entries of a file's top-level lists, by the names of the lists. The name is "" if it is unknown.
 type Entries map[string][]Position
 
@@ -63,6 +67,8 @@ func (p Position) Digest(fields ...string) string {
 // fragment is the text of one entry, as an item of a list without indentation.
 type fragment struct{ list, text string }
 
+// addFragments parses each fragment, and adds the valid ones. A fragment that may have an alias (*name) is parsed after the
+// earlier fragments that define anchors (&name), so it is the last item of the parsed list.
 func (e Entries) addFragments(fragments []fragment) {
 	anchors := "" // the earlier entries to which an alias may refer
 	for _, f := range fragments {
@@ -88,7 +94,9 @@ var (
 	flowToken = lazy.Regexp(`"(?:[^"\\\n]|\\.)*"|'[^'\n]*'|(?m:^|\s)#.*|[{}]`)
 )
 
-// blockEntries returns the entries that begin with a dash.
+// blockEntries returns the entries that begin with a dash. It goes by indentation alone, because the text is not valid YAML. A
+// dash begins a new entry unless it is indented as far as the current entry's content. A line that is indented beyond the entry's
+// dash, or with a tab, continues the entry. Any other line ends it, and may name the next list.
 func blockEntries(text string) (all []fragment) {
 	list, dashColumn := "", -1 // the column is -1 between entries
 	for line := range strings.SplitSeq(text, "\n") {
@@ -112,7 +120,8 @@ func blockEntries(text string) (all []fragment) {
 	return all
 }
 
-// flowEntries returns the entries in braces, as JSON has them, that follow no dash.
+// flowEntries returns the entries in braces, as JSON has them, without the names of their lists. It skips those after a dash,
+// which blockEntries finds.
 func flowEntries(text string) (all []fragment) {
 	var open []int
 	for _, at := range flowToken().FindAllStringIndex(text, -1) {

@@ -53,7 +53,9 @@ func Prepend(text []byte, list string, entry any) ([]byte, error) {
 	case i < 0:
 		e.insertAfter(len(e.lines), "", list+":")
 		e.insertAfter(len(e.lines), "  ", string(block))
-	case max(members[i].Line, members[i].Value.Line) > len(e.lines): // YAML also counts Unicode's line separators
+	// YAML also counts Unicode's line separators, so its line numbers can exceed e.lines. Edit nothing, and let the check below
+	// fail.
+	case max(members[i].Line, members[i].Value.Line) > len(e.lines):
 	case e.isFlow(members[i]):
 		e.prependFlow(members[i].Value, string(flow))
 	default:
@@ -72,6 +74,7 @@ type editor struct {
 	lineEnd string
 }
 
+// insertAfter appends the lines of text to an element of e.lines, so that the numbers of the other lines stay valid.
 func (e *editor) insertAfter(line int, indent, text string) {
 	at := &e.lines[line-1]
 	if *at != "" && strings.TrimRight(*at, "\r\n") == *at {

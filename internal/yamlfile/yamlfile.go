@@ -1,10 +1,10 @@
-// Package yamlfile reads the YAML files that people write: settings, rights and keys.
+// Package yamlfile reads the YAML files that people write: settings, permissions and keys. A member is a field of a YAML mapping,
+// and an entry is an item of a list.
 //
 // Errors have one line, name the line of the file, and quote no values, because these may be secrets.
 //
-// YAML decodes a member without a value like an absent member, and in these files an absent member
-// often means "no limit". So a struct declares each such member as a yaml.Node, and reads it with
-// the functions of this package.
+// YAML decodes a member without a value like an absent member, and in these files an absent member often means "no limit". So a
+// struct declares each such member as a yaml.Node, and reads it with the functions of this package.
 package yamlfile
 
 import (

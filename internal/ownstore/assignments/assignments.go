@@ -1,6 +1,16 @@
 // Package assignments keeps in the lease store which gateway works on which mapping or mirror. It has the assignments,
 // the gateways' heartbeats and the notices of running calls. One heartbeat renews all assignments of a gateway.
 // gateway/delivery/assign has the loop that uses this package.
+//
+// All items are in ownstore.AssignmentsGroup, and their names tell them apart:
+//
+//	ID                  an assignment of a mapping or mirror: "value" has the owner; also "epoch" and "stream"
+//	gateway/GATEWAY     a heartbeat: "json" has the Offer
+//	running/EPOCH       a notice: "json" has the Notice
+//	skip/MAPPING/BATCH  a skip request (skips.go)
+//
+// Each change of an assignment gives it a new epoch, and the owner's writes are conditional on that epoch (Holds). So a gateway
+// that has lost an assignment without knowing it can't write.
 package assignments
 
 import (
@@ -20,7 +30,7 @@ import (
 const (
 	// HeartbeatLife is how long a gateway's assignments outlast its last heartbeat.
 	HeartbeatLife = 10 * time.Second
-	// sweepAge is how long an item may exist before every broker's metadata certainly has its mapping or mirror.
+	// sweepAge is the age below which Sweep keeps any item. The caller's metadata may not have a new mapping or mirror yet.
 	sweepAge = 10 * time.Minute
 
 	heartbeatPrefix = "gateway/"
@@ -68,7 +78,8 @@ func (s Store) Leave(ctx context.Context, gateway string) error {
 	return ownstore.Store(s).Write(ctx, ownstore.Remove(ownstore.AssignmentsGroup, heartbeatPrefix+gateway))
 }
 
-// Notice lists the calls that still ran when a gateway gave up an assignment. Successors wait for them (E9).
+// Notice lists the function calls that still ran when a gateway gave up an assignment. The next owner waits for those calls, so
+// that its own calls for the same shards do not overlap them (E9).
 type Notice struct {
 	Gateway string `json:"gateway"`
 	Mapping string `json:"mapping"`
@@ -150,6 +161,7 @@ func (s Store) Roster(ctx context.Context, level uint32) (Roster, error) {
 		}
 	}
 	for _, it := range items {
+		// This second pass knows all live gateways. Only assignments have an epoch.
 		c := r.Assignments[it.Get("name")]
 		c.Epoch, c.Owner = it.Get("epoch"), it.Get("value")
 		if c.Epoch != "" {
@@ -182,6 +194,7 @@ func (s Store) TakeWithStream(ctx context.Context, stream uint64, id, previous, 
 	if previous == "" {
 		was = ownstore.Absent("epoch")
 	}
+	// The new epoch passes the condition too, because the store may retry a write that has succeeded.
 	return epoch, s.put(ctx, id, ownstore.Or(was, hasEpoch(epoch)),
 		epochOf(epoch), ownstore.Text("value", owner), ownstore.Text("stream", strconv.FormatUint(stream, 10)))
 }

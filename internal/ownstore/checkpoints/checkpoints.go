@@ -39,7 +39,8 @@ func (all Shards) OfGeneration(generation uint32) Shards {
 	return current
 }
 
-// Failing returns the batches that the checkpoint's last writer was retrying. c may be nil.
+// Failing returns the batches that the checkpoint's last writer was retrying. A writer that raises Version without
+// FailingVersion, as a rewind does, makes the list void. c may be nil.
 func Failing(c *pb.MappingCheckpoint) []*pb.FailingBatch {
 	if c.GetFailingVersion() != c.GetVersion() {
 		return nil
@@ -81,6 +82,7 @@ func (s Store) LoadShard(ctx context.Context, mapping string, shard uint32) (*pb
 // Save writes checkpoints, each with a higher version than the stored one. It fails with ownstore.ErrLost unless the
 // assignment has this epoch (E3). After an error, some may be written, and the caller may repeat the call.
 func (s Store) Save(ctx context.Context, mapping, epoch string, all ...*pb.MappingCheckpoint) error {
+	// One write of each transaction is the check of the assignment.
 	for some := range slices.Chunk(all, ownstore.MaxWrites-1) {
 		writes := []*pb.WriteItem{assignments.Holds(mapping, epoch)}
 		for _, c := range some {
@@ -113,6 +115,7 @@ func (all Shards) Summary() Summary {
 		s.Totals.Filtered += c.Totals.GetFiltered()
 		s.Totals.Discarded += c.Totals.GetDiscarded()
 		s.Totals.Expired += c.Totals.GetExpired()
+		// Failures counts consecutive failures, so it is 0 once the shard works again.
 		fails := min(1, c.Error.GetFailures())
 		s.FailingShards += int(fails)
 		if cmp.Or(cmp.Compare(fails, min(1, s.Error.GetFailures())), cmp.Compare(c.Error.GetAtMs(), s.Error.GetAtMs())) > 0 {

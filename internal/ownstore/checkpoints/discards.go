@@ -2,6 +2,10 @@ package checkpoints
 
 import pb "shardstream/proto/shardstream/v1"
 
+// A mapping discards a failing batch either automatically, or because a user has asked to skip it. DiscardedMs is the time of the
+// last discard of either kind. That discard was a skip if SkippedMs equals DiscardedMs, and only then does AutomaticDiscardMs
+// count: it preserves the time of the last automatic discard.
+
 // NoteDiscard sets the time of a shard's last discard. skipped means that a user has requested the discard.
 func NoteDiscard(c *pb.MappingCheckpoint, nowMs int64, skipped bool) {
 	if skipped {

@@ -10,7 +10,9 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// This file lets a broker serve checkpoints to a caller who must not see all of their content (I31).
+// A checkpoint's error text can quote records, so only callers who may read the stream may see it (I31). For other callers, a
+// broker removes the text from responses with Edit, and refuses the requests for which Probes is true. The attribute "value" has
+// the encoded checkpoint, and ownstore.TableOf("") is the table of checkpoints.
 
 // Probes reports whether a request could learn something of a checkpoint's content in a way that Edit does not
 // cover: by a condition, a copy to another attribute, or the response to a write. No request of a Store does.

@@ -10,7 +10,8 @@ import (
 	pb "shardstream/proto/shardstream/v1"
 )
 
-// This file lets the lease store's leader find and remove the texts that can quote records (I31).
+// This file lets the lease store's leader find and remove the texts that can quote records (I31). A checkpoint's error has two
+// texts: Cause has only the gateway's own words, and Text can also have what the function has returned.
 
 // Key identifies a checkpoint.
 type Key struct {

@@ -1,5 +1,9 @@
 // Package mirrorstate keeps a mirror's status and its copies of lease tables in the lease store. Both need the mirror's
 // assignment for a write.
+//
+// A mirror is a stream that copies a stream of another cluster. It can also copy the lease tables in which that stream's
+// consumers keep their checkpoints. Such a table is locked: Table.Mirror names the mirror, and the store accepts only changes
+// that name it too.
 package mirrorstate
 
 import (
@@ -31,8 +35,9 @@ type SavedMirror struct {
 	Age time.Duration
 }
 
-// SaveMirror stores a mirror's status. It fails with ownstore.ErrLost unless the assignment has this epoch, or if
-// the stored status has more gaps, so that a late write hides none (M1).
+// SaveMirror stores a mirror's status. It fails with ownstore.ErrLost unless the assignment has this epoch. The status's count of
+// gaps in the copied records serves as its version, so the call also fails if the stored status has more gaps. A delayed write
+// thus can't hide a gap (M1).
 func (s Store) SaveMirror(ctx context.Context, mirror, epoch string, status *pb.MirrorStatus) error {
 	encoded, err := proto.Marshal(status)
 	if err != nil {
@@ -62,7 +67,7 @@ type Copy struct {
 	mirror, table string
 }
 
-// Copy makes no call.
+// Copy returns a handle whose requests name the mirror. It does not call the store.
 func (s Store) Copy(mirror, table string) Copy {
 	return Copy{func(ctx context.Context, request *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 		request.Mirror = mirror
@@ -93,6 +98,7 @@ func (c Copy) Create(ctx context.Context, t *pb.Table) error {
 	return err
 }
 
+// own returns the table, or ErrNotCopy if it is missing or is not the mirror's.
 func (c Copy) own(ctx context.Context) (*pb.Table, error) {
 	t, err := c.Describe(ctx)
 	if err == nil && t.GetMirror() != c.mirror {
@@ -101,11 +107,12 @@ func (c Copy) own(ctx context.Context) (*pb.Table, error) {
 	return t, err
 }
 
-// Unlock gives the table to clients for good, if it is still the mirror's.
+// Unlock gives the table to clients permanently, if it is still the mirror's.
 func (c Copy) Unlock(ctx context.Context) error {
 	return c.ifLocked(ctx, &pb.LeaseRequest{Call: &pb.LeaseRequest_UpdateTable{UpdateTable: &pb.UpdateTable{Name: c.table, Release: true}}})
 }
 
+// ifLocked sends a request for the table. It is no error if the table is missing or is not the mirror's.
 func (c Copy) ifLocked(ctx context.Context, request *pb.LeaseRequest) error {
 	if _, err := c.store.Call(ctx, request, codeOther); !errors.Is(err, ownstore.ErrNoTable) {
 		return err
@@ -113,8 +120,8 @@ func (c Copy) ifLocked(ctx context.Context, request *pb.LeaseRequest) error {
 	return nil
 }
 
-// Replace gives the table exactly these items. It deletes last, so that a lease of a parent shard never goes before
-// those of its children have come. It fails with ownstore.ErrLost unless the mirror's assignment has this epoch.
+// Replace gives the table exactly these items. It fails with ownstore.ErrLost unless the mirror's assignment has this epoch. It
+// may need several transactions, so it deletes last: a parent shard's lease must not vanish before its children's leases exist.
 func (c Copy) Replace(ctx context.Context, epoch string, items []*pb.Item) error {
 	t, err := c.own(ctx)
 	if err != nil {
@@ -144,6 +151,7 @@ func (c Copy) Replace(ctx context.Context, epoch string, items []*pb.Item) error
 	}
 	for _, it := range stored {
 		if left[keyOf(it.Item)] != nil {
+			// A deletion names only the item's key.
 			it.Attributes = slices.DeleteFunc(it.Attributes, func(a *pb.Attribute) bool {
 				return !slices.ContainsFunc(t.Key, func(part *pb.KeyPart) bool { return part.Name == a.Name })
 			})

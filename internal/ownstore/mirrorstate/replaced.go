@@ -26,6 +26,7 @@ func (s Store) ReadTable(ctx context.Context, t *pb.Table) (*pb.TableSnapshot, e
 // RestoreTable creates a table of clients from a snapshot. It fails with ErrNotCopy if the name is taken. The table is locked
 // until it is complete, so an interruption leaves an abandoned copy, and not a table of clients with missing items.
 func (s Store) RestoreTable(ctx context.Context, name string, snapshot *pb.TableSnapshot) error {
+	// A random id, which no mirror has, holds the lock.
 	c := s.Copy(rand.Text(), name)
 	if err := c.Create(ctx, snapshot.Table); err != nil {
 		return err

@@ -216,9 +216,9 @@ func (s *Store) define(def *pb.Table, out *pb.LeaseResponse) ([]*pb.LeaseChange,
 	if old != nil {
 		before = old.used
 	}
-	// A change of the indexes rebuilds the table. The rebuild stops early once the table is above both its limit and its previous
-	// size, which leaves t incomplete.
-	t := redefine(old, def, max(before.bytes, s.limits.TableBytes))
+	// A change of the indexes rebuilds the table. The rebuild stops early, and leaves t incomplete, only at a size that admit
+	// refuses: above the table's limit, and with a growth that is too large for the reserve.
+	t := redefine(old, def, max(before.bytes, s.limits.TableBytes)+smallGrowth)
 	growth := t.used.minus(before)
 	if f := s.admit(def.Name, before, growth, growth, growth.bytes <= smallGrowth); f != nil {
 		f.Code = codeLimit

@@ -181,6 +181,22 @@ func TestTokenLastsTenMinutes(t *testing.T) {
 	}
 }
 
+func TestNewIndexOfAFullTableKeepsAllItems(t *testing.T) {
+	const items = 20
+	for excess := int64(-4096); excess < 4096; excess += 64 {
+		s := NewStore(DefaultLimits)
+		must(t, s, definition("t"))
+		for i := range items {
+			must(t, s, put("t", obj{"k": fmt.Sprint(i), "o": "me", "n": i}))
+		}
+		s.limits.TableBytes = s.used.bytes - excess
+		out, _ := s.Execute(request(&pb.UpdateTable{Name: "t", CreateIndexes: byOwner("n", pb.Value_TYPE_N)}), 1)
+		if s.used.items != items {
+			t.Fatalf("%d bytes above the limit, %d of %d items remain after the response %v", excess, s.used.items, items, out.Failure)
+		}
+	}
+}
+
 func TestFullStoreTakesRenewalsAndDeletes(t *testing.T) {
 	for _, perTable := range []bool{false, true} {
 		s := sampleStore(t, DefaultLimits)

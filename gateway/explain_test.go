@@ -156,6 +156,7 @@ func (g rightsMaker) policy(turn time.Time) (all []string) {
 // TestExplainAgreesWithCalls makes each call at two times, and with two sessions and two roles where those count.
 // The answer must be "depends" exactly if the results differ.
 func TestExplainAgreesWithCalls(t *testing.T) {
+	form.Slow(t)
 	const seed = 1
 	d, g, seen := newExplainEnv(t), rightsMaker{rand.New(rand.NewPCG(seed, 0))}, make(map[string]int)
 	several := regexp.MustCompile("Create|Delete|Split|UpdateEvent")

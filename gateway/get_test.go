@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 )
 
 const shard0 = "shardId-000000000000"
@@ -196,6 +197,7 @@ func TestGetRecordsPages(t *testing.T) {
 }
 
 func TestGetRecordsSize(t *testing.T) {
+	form.Slow(t)
 	e := newEnv(t)
 	e.ok("CreateStream", m{"StreamName": "s", "ShardCount": 1, "MaxRecordSizeInKiB": 10240})
 	put := func(n int) {

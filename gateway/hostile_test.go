@@ -387,6 +387,7 @@ func TestReadsWithoutALeaderHoldNoMemory(t *testing.T) {
 // TestDistinctNamesCostNothing checks that unknown stream names, operations, services and regions
 // create no metric series or map entries. With SHARDSTREAM_LONG, the test uses a million names.
 func TestDistinctNamesCostNothing(t *testing.T) {
+	form.Slow(t)
 	count := 5_000
 	if form.Long() {
 		count = 1_000_000

@@ -20,6 +20,7 @@ import (
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 )
 
 func TestPutRecordAnswer(t *testing.T) {
@@ -82,6 +83,7 @@ func TestPutAfterTheLimitWasRaised(t *testing.T) {
 // TestScannedPutsMatchTheExactDecoder sends each put twice, once with an unknown member that forces
 // the exact decoder.
 func TestScannedPutsMatchTheExactDecoder(t *testing.T) {
+	form.Slow(t)
 	e := newEnv(t)
 	e.create("s", 1)
 	const white = 600 << 10 // bytes; with JSON escapes, the text looks larger than the record limit

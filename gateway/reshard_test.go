@@ -15,6 +15,7 @@ import (
 	"shardstream/metadata"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 )
 
 const halfKey = "170141183460469231731687303715884105728"
@@ -175,6 +176,7 @@ func TestPassingShards(t *testing.T) {
 // TestShardListsCoverOnce checks that for any timestamp, the listed shards cover the hash space
 // exactly once. That must hold across reshards and expiry, and if the gateway's clock lags.
 func TestShardListsCoverOnce(t *testing.T) {
+	form.Slow(t)
 	e := newEnv(t)
 	id := e.create("s", 2)
 	start := e.clock.now()

@@ -20,6 +20,7 @@ import (
 	"shardstream/gateway/console/search"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 	"shardstream/test/harness/pack"
 )
 
@@ -151,6 +152,7 @@ func TestSearchKeepsOrderThroughReshardsAndFailures(t *testing.T) {
 }
 
 func TestSearchHasOneOrderWhateverItsSteps(t *testing.T) {
+	form.Slow(t)
 	e := newEnv(t)
 	e.create("s", 8)
 	for n := range 300 {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	pb "shardstream/proto/shardstream/v1"
+	"shardstream/test/harness/form"
 )
 
 func incompressible(size int) string {
@@ -35,6 +36,7 @@ func (e *env) pauseWithinEvent(consumer string) {
 }
 
 func TestOversizedRecordsArriveIntact(t *testing.T) {
+	form.Slow(t)
 	overAll(t, func(t *testing.T, e *env) {
 		const size = 3 << 19 // a whole number of pieces
 		for i, data := range []string{incompressible(size), incompressible(size + 1), strings.Repeat("x", size-1)} {
@@ -52,6 +54,7 @@ func TestOversizedRecordsArriveIntact(t *testing.T) {
 
 // With endlessGrace, the gateway treats a paused client like one that reads slowly.
 func TestSlowReadersOfLargeRecordsDelayNobody(t *testing.T) {
+	form.Slow(t)
 	for name, c := range map[string]struct {
 		data    string
 		readers int
@@ -75,6 +78,7 @@ func TestSlowReadersOfLargeRecordsDelayNobody(t *testing.T) {
 }
 
 func TestSlowSubscriberOfALargeRecordYieldsItAndGetsItWhole(t *testing.T) {
+	form.Slow(t)
 	for name, data := range map[string]string{"plain": incompressible(9<<20 + 1), "encrypted": incompressible(9 << 20)} {
 		t.Run(name, func(t *testing.T) {
 			e := newEnv(t, neverOverdue, withProvider(&testProvider{}))
@@ -100,6 +104,7 @@ func TestSlowSubscriberOfALargeRecordYieldsItAndGetsItWhole(t *testing.T) {
 }
 
 func TestSlowSubscriberOfALargeCallYieldsItsBatchAndMissesNothing(t *testing.T) {
+	form.Slow(t)
 	for _, ending := range []string{"open", "closed"} {
 		t.Run(ending, func(t *testing.T) {
 			e := newEnv(t, neverOverdue)

@@ -22,6 +22,7 @@ import (
 	"shardstream/gateway/transport"
 	pb "shardstream/proto/shardstream/v1"
 	"shardstream/stream"
+	"shardstream/test/harness/form"
 )
 
 // consumer adds a consumer to the fake's metadata and returns its ARN. The
@@ -576,6 +577,7 @@ func (e *env) awaitTails(n int) {
 // TestLargeBatchIsSplitIntoEvents checks that the gateway splits a large batch into events of at most
 // 1 MiB, in order.
 func TestLargeBatchIsSplitIntoEvents(t *testing.T) {
+	form.Slow(t)
 	overAll(t, func(t *testing.T, e *env) {
 		id := e.create("s", 1)
 		var records []m

@@ -8,7 +8,8 @@ import (
 // Kind classifies an error. The numeric values are part of the wire format and must never change.
 type Kind uint8
 
-// If a kind is retryable, the same call may succeed later.
+// If a kind is retryable, the same call may succeed later. Stale is retryable only if the cause is metadata that lags, as in a
+// gateway's call to a shard leader (leaders.MayRetry). A failed compare-and-set needs the current version first.
 const (
 	Internal      Kind = 1  // a bug or an unexpected failure; clients do not see its text
 	NotFound      Kind = 2  // stream, shard or replica does not exist
@@ -22,7 +23,7 @@ const (
 	DiskFull      Kind = 10 // retryable: free disk space is below the reserve
 	Unavailable   Kind = 11 // retryable: stopping, starting, or no majority
 	Corrupt       Kind = 12 // data is damaged, such as a batch with a wrong checksum
-	Stale         Kind = 13 // a compare-and-set found a different version or epoch
+	Stale         Kind = 13 // the caller and the callee have different versions or epochs
 	Gap           Kind = 14 // a batch does not begin at the log's end
 	Timeout       Kind = 15 // retryable: the outcome is unknown
 )
@@ -44,7 +45,8 @@ func Kinds() []Kind {
 	return kinds
 }
 
-// String returns the kind's name in words, such as "not found".
+// String returns the kind's name in words, such as "not found". The zero Kind, which stands for no error, has no name.
+// It appears as a number, like a kind that this release does not know.
 func (k Kind) String() string {
 	if k == 0 || int(k) >= len(kindNames) {
 		return fmt.Sprintf("kind %d", k)

@@ -48,7 +48,8 @@ type Channel struct {
 	ErrorMs  int64  `json:"errorMs,omitempty"`
 	Failures uint32 `json:"failures"` // in a row; 0 if the channel has recovered from the error
 
-	// The gateway sets these members from the last round with dead letters, unless an error came later.
+	// These members describe the last round of deliveries that had dead letters. MeasureChannel leaves them empty. The gateway
+	// that serves DescribeChannel sets them, unless the channel has had an error since that round.
 	DeadLetterReason string `json:"deadLetterReason,omitempty"`
 	DeadLetterMs     int64  `json:"deadLetterMs,omitempty"`
 	OnlyDeadLetters  bool   `json:"onlyDeadLetters,omitempty"` // in the newest round
@@ -66,9 +67,14 @@ type ChannelShard struct {
 }
 
 // MeasureChannel returns a channel's progress. nowMs is cluster time. The troubles quote stored errors only if mayRead is set.
+//
+// The order of the steps matters. locate creates a row for each shard, and measureReaders adds each row's lag. observe derives
+// the facts from the rows and nowMs, and sum adds up the rows. adoptExported needs that total, and adds more facts. judge then
+// turns the facts and the total into troubles, which all later steps read.
 func (c Cluster) MeasureChannel(ctx context.Context, s *metadata.Stream, stored *pb.Channel, nowMs int64, mayRead bool) *Channel {
 	n := channel{&Consumer{Name: stored.Name, Kind: ChannelKind, Stream: s.Name, Standby: stored.Standby}, s, stored}
 	n.locate()
+	// The "" is the name of a fan-out consumer to ask about, which a channel does not need. nowMs replaces the returned time.
 	c.measureReaders(ctx, []*Consumer{n.Consumer}, "")
 	n.facts.nowMs = nowMs
 	n.observe(c.Meta)
@@ -78,6 +84,8 @@ func (c Cluster) MeasureChannel(ctx context.Context, s *metadata.Stream, stored 
 	if stored.GetError().GetFailures() > 0 || len(n.Troubles) > 0 {
 		c.nameOldestRecords(ctx, s, n.Shards)
 	}
+	// Reveal copies the details of the failures into the troubles. For a caller who may not read the stream, the details are
+	// replaced first, so Reveal copies only the notice. The facts belong to this call, so no other caller sees that change.
 	if !mayRead {
 		for i := range n.facts.failures {
 			n.facts.failures[i].detail = OnlyForReaders
@@ -85,7 +93,7 @@ func (c Cluster) MeasureChannel(ctx context.Context, s *metadata.Stream, stored 
 	}
 	n.Consumer = n.Reveal()
 	p := n.progress()
-	p.ExpiresInSeconds = n.SecondsToExpiry(c.Meta, nowMs)
+	p.ExpiresInSeconds = n.SecondsToExpiry(c.Meta, nowMs) // not in progress, which has no metadata view
 	return p
 }
 
@@ -125,6 +133,8 @@ func (n channel) undelivered() []ChannelShard {
 			shards = append(shards, shard)
 		}
 	}
+	// Unreadable shards come first, because any Problem sorts before "" in descending order. The order of the texts means nothing
+	// else. Then come the shards with the oldest undelivered records.
 	slices.SortFunc(shards, func(a, b ChannelShard) int {
 		return cmp.Or(cmp.Compare(b.Problem, a.Problem), cmp.Compare(b.Seconds, a.Seconds), cmp.Compare(a.Number, b.Number))
 	})

@@ -19,11 +19,11 @@ type Mutex struct {
 // Verify makes each later Unlock call check while it still holds the lock, and panic if check fails.
 func (m *Mutex) Verify(check func() error) {
 	m.Lock()
-	defer m.Mutex.Unlock()
+	defer m.Mutex.Unlock() // not m.Unlock, which would run the new check already
 	m.check = check
 }
 
-// Unlock verifies the state, and releases the lock.
+// Unlock runs the check that Verify has set, if any, and panics with ErrViolated if it fails. It always releases the lock.
 func (m *Mutex) Unlock() {
 	defer m.Mutex.Unlock()
 	if m.check == nil {

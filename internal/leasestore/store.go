@@ -6,7 +6,10 @@
 // state again with Store.Dump.
 //
 // One store serves all clients, so each call has a budget of work, an estimate of its CPU time in bytes (see Limits.Work). A
-// token is the idempotency token of a transaction. Labels such as L1 name the invariants in DESIGN.md.
+// token is the idempotency token of a transaction.
+//
+// Comments cite two invariants. L1: calls are linearizable, and transactions are atomic. L3: the store's memory, the size of its
+// changelog and the work of one call are bounded.
 package leasestore
 
 import (

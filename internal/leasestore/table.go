@@ -58,7 +58,8 @@ func (x *index) sizeOf(i int, r *row) int {
 	return x.shown.size(r.data)
 }
 
-// table is a table in memory. Each of its indexes is a B-tree of the same rows.
+// table is a DynamoDB table in memory. Its indexes are B-trees that point to shared rows. The primary index has every row, and a
+// secondary index has those with a valid key for it.
 type table struct {
 	def      *pb.Table // never modified
 	identity *pb.Table // for LeaseChange.Table
@@ -72,12 +73,15 @@ func definitionCost(def *pb.Table) int64 {
 	for _, x := range def.Indexes {
 		texts += len(x.Included)
 	}
-	// The definition counts several times, because the indexes can keep the strings of an earlier, equal definition alive.
+	// The factor 3 is an allowance, not an exact count. A table can keep two definitions alive: if redefine reuses the indexes,
+	// they still point into the definition from which they were built.
 	return int64(3*proto.Size(def) + entryOverhead*texts + indexOverhead*(1+len(def.Indexes)))
 }
 
-// redefine returns a table that has a new definition and the items of old, which may be nil. It
-// leaves old unchanged. It stops early if the result exceeds maxBytes.
+// redefine returns a table that has a new definition and the items of old, which may be nil. It leaves old unchanged.
+//
+// If the definitions have equal indexes, the result shares the B-trees of old, so the caller must keep only one of the two.
+// Otherwise redefine builds new indexes. It stops once they exceed maxBytes, and the caller must discard that incomplete table.
 func redefine(old *table, def *pb.Table, maxBytes int64) *table {
 	if old != nil && slices.EqualFunc(old.def.Indexes, def.Indexes, func(a, b *pb.TableIndex) bool { return proto.Equal(a, b) }) {
 		t := *old
@@ -164,7 +168,7 @@ func (t *table) replace(old, next *row) usage {
 	}
 	for i, x := range t.indexes {
 		if old != nil {
-			x.entries.Delete(entry{key: old.keys[i]})
+			x.entries.Delete(entry{key: old.keys[i]}) // does nothing for the key "", which no entry has
 		}
 		if next != nil && next.keys[i] != "" {
 			x.entries.ReplaceOrInsert(entry{next.keys[i], next})

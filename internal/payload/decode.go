@@ -15,10 +15,14 @@ import (
 // Stored is a record as its shard has it.
 type Stored struct {
 	Key, Data []byte
-	// Shard has the hash keys of the record's shard. If it is zero, no aggregate counts as resent.
+	// Shard and ExplicitHash serve only to recognise a resent aggregate: one whose user records the KPL has put again after a
+	// reshard, so that readers must drop it (see IsResent).
+	//
+	// Shard is the range of hash keys of the record's shard. Zero means unknown, and no aggregate then counts as resent.
 	Shard stream.HashRange
-	// ExplicitHash means that a Shardstream gateway is known to have routed the record by an explicit hash key. Only such a gateway
-	// makes every KPL version resend all user records. A mirror copies this mark from its source, and AWS never gives it.
+	// ExplicitHash means that a Shardstream gateway is known to have routed the record by an explicit hash key, as the KPL asks
+	// for an aggregate. Without this mark, no aggregate is dropped: with Shardstream, every KPL version resends all user records,
+	// but with AWS, some resend only a part. A mirror copies the mark from its source, so records from AWS never have it.
 	ExplicitHash bool
 }
 
@@ -42,8 +46,9 @@ type UserRecord struct {
 	Gzip    bool // Data was decompressed
 }
 
-// IsEncoded reports whether data starts as gzip or as an aggregate. After decoding, such data is corrupt, too large or
-// nested. No filter sees its content, so a reader must report it.
+// IsEncoded reports whether data starts as gzip or as an aggregate. If that is still true of a user record from Decode, the data
+// was corrupt, exceeded Decoder.MaxGzip, or had one more layer than Decode opens. A filter can't look into such data, so a reader
+// that filters must report the record instead of treating it as a mismatch.
 func IsEncoded(data []byte) bool { return IsGzip(data) || LooksAggregated(data) }
 
 // A Decoder has a reader's choices. The zero value only opens aggregates.

@@ -12,8 +12,9 @@ import (
 	"strings"
 )
 
-// Address reads HOST:PORT, also with a scheme and a final slash. A port alone is a port of
-// 127.0.0.1, so that only :PORT or a host opens a listener to other machines. The examples in errors have usualPort.
+// Address reads HOST:PORT, and drops a scheme and a final slash. A port alone, such as 4567, becomes 127.0.0.1:4567, so that a
+// listener is not opened to other machines by accident. For that, the user must name a host, or write :4567 for all interfaces.
+// usualPort is not a default: it appears only in the examples of the error messages.
 func Address(s, usualPort string) (hostPort string, err error) {
 	s = strings.TrimSpace(s)
 	if _, rest, ok := strings.Cut(s, "://"); ok {
@@ -55,6 +56,7 @@ func URL(s string) (string, error) {
 	scheme, rest, hasScheme := strings.Cut(s, "://")
 	if !hasScheme {
 		scheme, rest = "http", s
+		// Unlike in Address, :PORT means 127.0.0.1 too, because a URL names one server and not the interfaces of a listener.
 		if port := strings.TrimPrefix(s, ":"); isDigits(port) {
 			rest = "127.0.0.1:" + port
 		}

@@ -1,7 +1,10 @@
-// Package gray detects gray failures: brokers that run, but are far slower than their peers. DESIGN.md has the rules.
+// Package gray detects gray failures: brokers that run, but are far slower than their peers.
+// Such a broker still sends heartbeats and makes progress, so no timeout detects it.
 //
 // Each broker's Detector compares disks, followers and links with their peers, and reports its findings with the
-// heartbeats. The Raft leader's Judge turns the findings into one verdict for each broker. Only verdicts have effects.
+// heartbeats. The Raft leader's Judge turns the findings into one verdict for each broker. Only verdicts have effects:
+// shard leaders treat a slow broker's replicas as stalled, and the controller moves leaderships away from it. A verdict ends
+// after a cool-down without findings, or when the broker restarts or is fenced.
 //
 // A wrong verdict costs a replica's place in the in-sync set or a move of leaderships, and never a record.
 //

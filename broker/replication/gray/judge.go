@@ -97,7 +97,8 @@ func (j *Judge) Adopt(verdicts *pb.SlowVerdicts) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.adoptedAt = time.Now()
-	if len(verdicts.Brokers) > 0 || len(j.Verdicts().Brokers) > 0 { // otherwise a heartbeat's cost would grow with the cluster
+	// Adopt runs for each response to a heartbeat. Usually no broker is or was slow, so it skips the loop over all brokers.
+	if len(verdicts.Brokers) > 0 || len(j.Verdicts().Brokers) > 0 {
 		for node := range j.brokers {
 			j.setLocked(node, verdictOn(verdicts, node))
 		}
@@ -128,6 +129,9 @@ func (j *Judge) Run(ctx context.Context, cfg JudgeConfig) {
 	}
 }
 
+// review runs one round. Every Judge observes the load, because the verdicts do not say when shard leaders moved, and this Judge
+// may have to decide next. A Judge that has current verdicts of the Raft leader stops there: the remaining steps would change
+// the verdicts and the loaded disks that it has adopted.
 func (j *Judge) review() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -176,6 +180,8 @@ func (j *Judge) updateBrokersLocked() {
 func (j *Judge) decideLocked() {
 	nodes := slices.Sorted(maps.Keys(j.brokers))
 	found := make(map[string]bool)
+	// Only a round's first accepted finding about a broker counts. One that load causes is ignored: load on the broker's disk
+	// (explains) or on its peers' disks too (isOverloadLocked), because avoiding the broker would then not make puts faster.
 	accept := func(finding *pb.SlowBroker) {
 		if finding != nil && !found[finding.NodeId] && !j.load.explains(finding) && !j.isOverloadLocked(finding) {
 			found[finding.NodeId] = true
@@ -200,7 +206,9 @@ func (j *Judge) decideLocked() {
 	}
 }
 
-// confirmLocked turns a finding into a verdict, unless more than half of the brokers would then be slow.
+// confirmLocked turns a finding into a verdict, unless more than half of the brokers would then be slow. A verdict moves
+// work to other brokers, so enough of them must remain. The half is rounded down, and is that of all brokers that are not gone.
+// Fenced brokers count in that total although they get no verdict, so more than half of the running brokers can be slow.
 func (j *Judge) confirmLocked(finding *pb.SlowBroker) {
 	b := j.brokers[finding.NodeId]
 	if b == nil || b.isFenced {

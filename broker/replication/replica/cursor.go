@@ -30,7 +30,10 @@ const pushWindow = 4 << 20
 // rejects a message. If the follower only reports a gap, the cursor keeps pushing, from the end of the follower's log.
 //
 // A cursor holds no batches. While it is pushing, the follower has synced the records below durable, those from there to
-// next are in flight, and Fill reads the rest from the log. See "Catching up a follower" in DESIGN.md for the lanes.
+// next are in flight, and Fill reads the rest from the log.
+//
+// The batches travel on one of two gRPC streams, the lanes: Recent for new batches, and CatchUp for a backlog, which would
+// otherwise delay the new batches of other shards. The lane changes only while no batch is in flight, which keeps the order.
 type cursor struct {
 	replica stream.ReplicaID
 	node    stream.NodeID

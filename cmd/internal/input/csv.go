@@ -19,9 +19,10 @@ type Table struct {
 	Separator  string   // one character, or "" for that of the header
 	Columns    []string // the names for files without a header
 	SkipLines  int      // lines before the header
-	HasNoTitle bool     // the header is the first row after SkipLines
+	HasNoTitle bool     // the header is the first row after SkipLines; otherwise titles, such as "Sales report", may precede it
 
-	DecimalComma, DecimalPoint []string // the numbers in these columns are stored as in 1250.50
+	// DecimalComma names the columns with numbers such as 1.250,50, and DecimalPoint those with 1,250.50. Both become 1250.50.
+	DecimalComma, DecimalPoint []string
 	Numbers                    []string // the cells of these columns become JSON numbers
 }
 
@@ -64,6 +65,9 @@ func (f *file) readCSV() error {
 }
 
 // readHeader consumes the titles and the header, and returns the columns. It returns nil for an empty file.
+//
+// It also decides whether the rows lose the spaces after their separators. Those spaces are data, unless the header shows
+// that the file pads all its separators, as in "id, name, city".
 func (f *file) readHeader(rows rowReader, titles int) (*columns, error) {
 	for range titles {
 		title := rows.next(f.Limit)
@@ -72,7 +76,7 @@ func (f *file) readHeader(rows rowReader, titles int) (*columns, error) {
 			title.LineRange, strings.Join(title.cells[:filledWidth(title.cells)], string(rows.Comma))))
 	}
 	if len(f.Table.Columns) > 0 {
-		rows.TrimLeadingSpace = false
+		rows.TrimLeadingSpace = false // there is no header that could show padding
 		return f.newColumns(LineRange{File: f.name, Line: f.line + 1}, f.Table.Columns, rows.Comma)
 	}
 	header := rows.next(f.Limit)
@@ -81,7 +85,8 @@ func (f *file) readHeader(rows rowReader, titles int) (*columns, error) {
 	} else if header.err != nil {
 		return nil, fmt.Errorf("%s: can't read the header: %w", header.LineRange, header.err)
 	}
-	// The spaces after a separator are part of a cell, unless the header has them everywhere too.
+	// The source gives the parser one line at a time, so f.chunk is still the header's line. Of a header with several lines, it
+	// is only the last.
 	padded := bytes.Count(f.chunk, []byte(string(rows.Comma)+" "))
 	rows.TrimLeadingSpace = rows.TrimLeadingSpace && padded > 0 && padded >= len(header.cells)-1
 	return f.newColumns(header.LineRange, header.cells, rows.Comma)
@@ -103,6 +108,8 @@ func (f *file) acceptRow(r row, c *columns) error {
 		f.warn(r.LineRange, "this row repeats the header, and becomes a record")
 	}
 	object, key, err := c.object(r.cells)
+	// An error in the encoding wins, because it can be the cause of an invalid number. The cells are joined to check them in one
+	// call, and the commas keep the bytes of two cells from forming a valid character.
 	if err = cmp.Or(f.checkText([]byte(strings.Join(r.cells, ","))), err); err != nil {
 		return f.refuse(r.LineRange, err)
 	}
@@ -126,6 +133,8 @@ func newRowReader(s *source, separator rune) rowReader {
 	r := csv.NewReader(s)
 	r.Comma = separator
 	r.FieldsPerRecord = -1
+	// Trimming is on until readHeader decides, so that a padded header can have quoted cells. If the separator is itself white
+	// space, trimming would swallow empty cells.
 	r.TrimLeadingSpace = separator != '\t' && separator != ' '
 	return rowReader{r, s}
 }
@@ -143,6 +152,8 @@ func (rows rowReader) next(limit int) (r row) {
 	case s.budget < 0:
 		s.finishLine()
 		r.cells, r.err = nil, errLong
+	// An unquoted cell has a quote. The row can be parsed again only if s.chunk has all of it: the row must be a single line, and
+	// the chunk must begin at that line's start.
 	case errors.Is(r.err, csv.ErrBareQuote) && r.Line == r.Last && s.startsLine:
 		r.cells, r.err = rows.parseLazily(s.chunk)
 	case isSyntax:

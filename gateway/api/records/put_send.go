@@ -15,7 +15,7 @@ import (
 
 // This file has a put's retry loop. Once place has prepared the records, a round checks closed shards for them (askParents),
 // groups the unfinished records by shard (route), builds and sends the batches, and applies the outcomes (settle). A step
-// that needs a retry returns the reason as an error kind, which is named again. The put then continues in one of these ways:
+// that needs a retry returns the reason as an error kind, in the variable again. The put then continues in one of these ways:
 //   - It is overtaken: another attempt of the SDK's call, or a copy of this request, has taken over (dedup_query.go).
 //     No further round begins, and the whole request fails with an error that SDKs retry.
 //   - It waits, because again is not 0, and then starts a round with the newest cached metadata. If its time has run out,
@@ -24,7 +24,9 @@ import (
 //     has only counted them, so they need a batch of their own. The batch's other records have failed.
 //   - It ends, because each record is stored or has failed.
 //
-// See "Retries" in gateway/DESIGN.md for the timeouts, and for why a retry is safe.
+// A retry is safe even if the failed call has stored its batch. All rounds send the same request id and the same positions of
+// the records in the request, so the shard's leader recognises the repeat and returns the stored offsets (I22). A put retries
+// until the request times out, but waits for an offline shard only for leaders.Client.OfflineWait.
 
 // store sends the records to their shards' leaders and fills p.results. It
 // retries until every record is stored or has failed, or until the request
@@ -44,6 +46,7 @@ func store(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, acco
 	}
 	backoff := c.Leaders.Backoff(v.Id)
 	for {
+		// settle increases p.parts if a leader admits only a part of a batch. A value above parts means that this round did so.
 		parts, again := p.parts, p.place(c, m, v, account)
 		if again == 0 && !p.overtaken {
 			var decoded bool
@@ -106,12 +109,14 @@ func sendOnce(c *operation.Call, p *put, m *metadata.View, v *metadata.Stream, a
 	return again, true
 }
 
-// resumeRefused clears the failures of records whose shard was closed between two versions of the
-// stream. These records go to the children together with the records that still wait.
+// resumeRefused makes failed records unfinished again if a reshard has closed their shard between two versions of the stream,
+// old and now. These records go to the child shards together with the records that still wait. They are in doubt, because the
+// closed shard may have stored them despite the failure.
 //
-// So each attempt of an SDK offers a child the same records: all that no parent has stored. The
-// child's leader relies on that. If one attempt left out a record in the middle, the leader would
-// mistake the next attempt's records for the stored records, and acknowledge them (I19).
+// So each attempt of an SDK offers a child the same records: all that no parent has stored. The child's leader needs that to
+// recognise a retry. Suppose that the parent throttles record 1, and the child then stores only records 0 and 2. If the SDK
+// retries, the child gets 0, 1 and 2. Its leader can't acknowledge them as the stored batch, which lacks record 1 (I19), so it
+// would store 0 and 2 twice.
 func (p *put) resumeRefused(old, now *metadata.Stream) {
 	for i := range p.records {
 		if p.results[i].ErrorCode == "" {
@@ -121,14 +126,15 @@ func (p *put) resumeRefused(old, now *metadata.Stream) {
 		number := old.Route(r.hash).Shard.Number
 		if now.Shard(number).GetState() == pb.ShardState_SHARD_STATE_CLOSED {
 			r.done, r.group, p.results[i] = false, -1, kinesis.PutResult{}
-			r.perhapsIn, p.doubt = int64(number)+1, true
+			r.perhapsIn, p.doubt = int64(number)+1, true // perhapsIn is the shard's number + 1, because 0 means none
 			p.failed--
 		}
 	}
 }
 
-// longer returns the kind for which a request waits longer, or 0 if both are 0.
-// Offline has the shortest wait.
+// longer chooses between two reasons for a retry, where 0 means none. It returns the one for which a request keeps retrying
+// longer. Offline loses against any other reason, because Backoff.Wait gives up early on it, and that would also fail the records
+// of shards that can still recover. All other reasons last until the request times out, so longer returns a.
 func longer(a, b stream.Kind) stream.Kind {
 	if a == 0 || (a == stream.Offline && b != 0) {
 		return b
@@ -146,7 +152,8 @@ const maxParts = 3
 // batch (I19).
 //
 // The leader may admit the leading records of a throttled group. settle leaves
-// those records for the next attempt and fails the rest.
+// those records for the next round and fails the rest. A record that its shard may
+// have stored gets that shard's number + 1 in perhapsIn, where 0 means no shard.
 func (p *put) settle(c *operation.Call, v *metadata.Stream, account string) (again stream.Kind) {
 	parts, counts := p.parts, c.Metrics.OfStream(v.Name)
 	for i := range p.groups {
@@ -222,6 +229,8 @@ func (p *put) giveUp(v *metadata.Stream, account string, why stream.Kind) {
 				kind = g.kind
 			}
 		}
+		// fail sets p.failure to this record's error, which is also the response to a PutRecord. The next lines refine its text,
+		// and append it to the record's result, which is what PutRecords returns.
 		p.fail(i, kind, s)
 		if kind == stream.Offline && r.group >= 0 {
 			if shard := p.groups[r.group].shard; metadata.IsOffline(shard) {

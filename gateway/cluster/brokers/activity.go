@@ -18,7 +18,8 @@ type activity struct {
 
 func newActivity() *activity { return &activity{created: time.Now()} }
 
-// LastReceived returns when bytes last arrived.
+// LastReceived returns when bytes last arrived, or when the activity was created if none have. Package tails calls it through
+// an interface, to tell a slow connection from a dead one.
 func (a *activity) LastReceived() time.Time {
 	return a.created.Add(time.Duration(a.received.Load()))
 }

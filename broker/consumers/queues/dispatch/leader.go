@@ -1,5 +1,5 @@
 // Package dispatch decides which records a queue delivers, and keeps those decisions in a replicated
-// log: the queue's ledger. DESIGN.md explains the rules and the invariants Q1 to Q12.
+// log: the queue's ledger.
 //
 // These terms recur:
 //   - A run is a range of a shard's offsets whose records have the same status (state.go). Each entry of the
@@ -12,6 +12,18 @@
 //   - A recovery is an operator's decision to continue a shard without some of its records. New records can then get the offsets
 //     of the lost ones.
 //   - A standby is a queue of a mirror that delivers nothing until the mirror's promotion (standby.go).
+//
+// Comments cite these invariants:
+//   - Q1: each record from the queue's starting position on is delivered, or stays deliverable until it expires.
+//   - Q2: no record is delivered after its newest delivery has been acknowledged successfully.
+//   - Q3: clients get only committed results.
+//   - Q4: a record goes to no second worker before its visibility timeout ends, unless the first worker has shortened it.
+//   - Q5: a record is delivered at most MaxReceiveCount times until it is restored from the dead letters. A delivery that is
+//     known to have reached no worker does not count.
+//   - Q6: a record stays hidden for at most 12 hours of the queue's time after it was received.
+//   - Q7: a receipt handle is valid for one delivery of one queue.
+//   - Q8: memory use is bounded, however many records the workers leave unacknowledged.
+//   - Q9: first deliveries and redeliveries do not starve each other, and neither do shards.
 //
 // A Leader has no goroutine, clock or network. Package queues drives it on a broker, and the
 // simulation drives it in tests.

@@ -1,5 +1,4 @@
-// Package iceberg delivers the rounds of a channel to an Iceberg table, exactly once. DESIGN.md
-// explains the protocol.
+// Package iceberg delivers the rounds of a channel to an Iceberg table, exactly once.
 //
 // A round is a numbered, fixed set of offset ranges. An attempt writes their records to Parquet files, and commits those
 // together with a commit marker, a table property that names the round. So a retry can see that the round is done.

@@ -1,9 +1,10 @@
 // Package rounds plans and runs the rounds of all channels, in competition with the other gateways.
-// gateway/delivery/channels/DESIGN.md explains why each record is delivered once.
 //
 // A round delivers one range of offsets for each of some shards. A gateway proposes these ranges as a plan, and the first plan
 // that the metadata commits never changes. An attempt reads the ranges, and passes their records to a sink, which writes to a
 // bucket or a table. One command then advances the channel's cursors. After a failure, any gateway can repeat the same plan.
+// Each record is still delivered once: the keys of objects depend only on the plan and are never overwritten, and a table's
+// commit names its round, so a repeat finds what an earlier attempt has written.
 //
 // A gateway has one worker, with one runner for each channel. An attempt holds an assignment, which is a lease on the round in
 // the metadata. It only avoids duplicate work: concurrent attempts are safe. A channel's freshness is the longest time that a

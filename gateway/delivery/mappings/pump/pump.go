@@ -1,9 +1,10 @@
 // Package pump calls the functions of event source mappings with their records, in competition with the
-// other gateways. gateway/delivery/mappings/DESIGN.md explains why no record is skipped.
+// other gateways.
 //
 // Each shard has a goroutine, which repeats a cycle. It scans records, and keeps a small entry for each. It divides the entries
 // among lanes by partition key (Lambda's ParallelizationFactor), and the lanes invoke the function concurrently. Last, it
-// checkpoints the first record that any lane has not finished.
+// checkpoints the first record that any lane has not finished. After a crash, the next gateway continues from that checkpoint,
+// so it can repeat records, but skips none.
 //
 // These terms occur throughout:
 //   - A worker runs one mapping while the gateway holds its assignment (see package assign). A job is the worker's run with one

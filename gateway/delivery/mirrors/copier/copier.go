@@ -1,5 +1,6 @@
 // Package copier copies the records and the lease tables of mirrors from their sources, in competition with the
-// other gateways. gateway/delivery/mirrors/DESIGN.md explains why no record is skipped or stored twice.
+// other gateways. No record is skipped or stored twice, because a copy continues after the last record of the local log, and
+// the shard's leader accepts a batch only at the offset that the copier expects.
 //
 // Each shard has a goroutine, which polls the source for pages of records. Its only checkpoint is the last record in the local
 // log. A gap is a range of records that the source has deleted before their copy. A divergence is a source whose history no

@@ -27,7 +27,7 @@ test-long.overload: ## Overload servers that have the chart's memory limits with
 
 RUN_CHAOS = $(GO) run ./test/faults/chaos/cmd/shardstream-chaos
 test-long.chaos: testing $(BEFORE) ## Break clusters in every way for HOURS (0.5), and write chaos.html (root). CHAOS=--help lists flags.
-	$(RUN_CHAOS) --program $(abspath bin/checked/shardstream) --hours $(or $(HOURS),0.5) --report chaos.html $(BEFORE:%=--before %) $(CHAOS)
+	$(RUN_CHAOS) --program $(CHECKED) --hours $(or $(HOURS),0.5) --report chaos.html $(BEFORE:%=--before %) $(CHAOS)
 
 test-long.saboteurs: ## Check that the part chaos detects builds that lack one protection each (root, under an hour).
 	$(RUN_CHAOS) --saboteurs all $(CHAOS)

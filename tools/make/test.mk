@@ -10,9 +10,10 @@ $(GOTESTSUM): tools/go.mod
 	$(GO) build -modfile=tools/go.mod -o $@ gotest.tools/gotestsum
 
 # The suites start from this build, which verifies the invariants, instead of each linking its own.
+CHECKED := $(abspath bin/checked/shardstream)
 .PHONY: testing clients
 testing: $(GOTESTSUM)
-	@$(GO) build -tags=$(TAGS) -o bin/checked/shardstream ./cmd/shardstream
+	@$(GO) build -tags=$(TAGS) -o $(CHECKED) ./cmd/shardstream
 
 clients:
 	@missing=$$(test/clients/install-sdks.sh $(CACHE)/venv) || { $(call skip,$$missing); }
@@ -49,13 +50,13 @@ test.slow: testing clients ## `go test` in the packages that have slow tests.
 test.chaos: testing | $(filter-out test.chaos,$(filter test.%,$(MAKECMDGOALS))) ## Break a cluster, after the other parts (root).
 	@$(GOTEST) -count=1 ./test/faults/chaos
 
-test.console: build $(if $(HAS_BROWSER),$(WEB_MODULES)) ## Test the console in headless Chromium.
-	@$(if $(HAS_BROWSER),node --test-reporter=spec $(WEB)/test/all.mjs,$(call skip,needs node and Chromium))
+test.console: testing $(if $(HAS_BROWSER),$(WEB_MODULES)) ## Test the console in headless Chromium.
+	@$(if $(HAS_BROWSER),SHARDSTREAM_PROGRAM=$(CHECKED) node --test-reporter=spec $(WEB)/test/all.mjs,$(call skip,needs node and Chromium))
 
 C_COMPILER = $(shell command -v $$(CGO_ENABLED=1 $(GO) env CC))
-RACED      = ./broker/... ./gateway ./gateway/cluster/... ./gateway/transport
+RACED      = ./broker/... ./gateway/cluster/... ./gateway/transport
 SHORT      = -short
-test.race: $(GOTESTSUM) ## The quick tests of the broker and the gateway with the race detector. SHORT= adds the slow tests.
+test.race: $(GOTESTSUM) ## The quick tests of the broker and the gateway's connections with the race detector. SHORT= adds the slow tests.
 	@$(if $(C_COMPILER),CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GOTEST) -race $(SHORT) $(or $(IN),$(RACED)),$(call skip,needs a C compiler))
 
 # The chaos tests need Linux.

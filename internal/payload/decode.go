@@ -1,8 +1,9 @@
 // Package payload turns a stored record into its user records. It has the only code that reads the three layers in which
-// producers wrap them: KPL aggregates, gzip, and several JSON values in one record.
+// producers wrap them: aggregates of the Kinesis Producer Library (KPL), gzip, and several JSON values in one record.
 //
-// Channels name parts of records by their indexes, and two releases may deliver the same round. So a change to what this
-// package yields needs a new keys.Version.
+// A channel, which delivers a stream to S3 or Iceberg, names user records by their Index. Gateways of two releases may write the
+// same range of records, and must then produce the same output. So a change to what this package yields needs a new keys.Version,
+// which is the version of the channels' rules.
 package payload
 
 import (
@@ -14,10 +15,14 @@ import (
 // Stored is a record as its shard has it.
 type Stored struct {
 	Key, Data []byte
-	// Shard has the hash keys of the record's shard. If it is zero, no aggregate counts as resent.
+	// Shard and ExplicitHash serve only to recognise a resent aggregate: one whose user records the KPL has put again after a
+	// reshard, so that readers must drop it (see IsResent).
+	//
+	// Shard is the range of hash keys of the record's shard. Zero means unknown, and no aggregate then counts as resent.
 	Shard stream.HashRange
-	// ExplicitHash means that a Shardstream gateway is known to have routed the record by an explicit hash key. Only such a gateway
-	// makes every KPL version resend all user records. A mirror copies this mark from its source, and AWS never gives it.
+	// ExplicitHash means that a Shardstream gateway is known to have routed the record by an explicit hash key, as the KPL asks
+	// for an aggregate. Without this mark, no aggregate is dropped: with Shardstream, every KPL version resends all user records,
+	// but with AWS, some resend only a part. A mirror copies the mark from its source, so records from AWS never have it.
 	ExplicitHash bool
 }
 
@@ -41,8 +46,9 @@ type UserRecord struct {
 	Gzip    bool // Data was decompressed
 }
 
-// IsEncoded reports whether data starts as gzip or as an aggregate. After decoding, such data is corrupt, too large or
-// nested. No filter sees its content, so a reader must report it.
+// IsEncoded reports whether data starts as gzip or as an aggregate. If that is still true of a user record from Decode, the data
+// was corrupt, exceeded Decoder.MaxGzip, or had one more layer than Decode opens. A filter can't look into such data, so a reader
+// that filters must report the record instead of treating it as a mismatch.
 func IsEncoded(data []byte) bool { return IsGzip(data) || LooksAggregated(data) }
 
 // A Decoder has a reader's choices. The zero value only opens aggregates.

@@ -1,10 +1,16 @@
 // Package copier copies the records and the lease tables of mirrors from their sources, in competition with the
-// other gateways. gateway/delivery/mirrors/DESIGN.md explains why no record is skipped or stored twice.
+// other gateways. No record is skipped or stored twice, because a copy continues after the last record of the local log, and
+// the shard's leader accepts a batch only at the offset that the copier expects.
 //
 // Each shard has a goroutine, which polls the source for pages of records. Its only checkpoint is the last record in the local
 // log. A gap is a range of records that the source has deleted before their copy. A divergence is a source whose history no
 // longer matches the copy, and stops the mirror permanently. The source's inventory lists its consumers with their positions,
 // which the mirror's standby consumers follow.
+//
+// A page is one response to GetRecords. A refresh fetches the source's listing (ListShards) and, if needed, its description
+// (DescribeStreamSummary). A record's sequence number has a creation second and a counter, and sorts by them in that order. The
+// creation second is at first that of the shard, but AWS advances it about once a day, and so does a promotion. A shard owes
+// the records that it is meant to copy and does not have yet.
 package copier
 
 import (

@@ -403,6 +403,7 @@ func slowArchive(w *world) {
 	store := &slowStore{objects: make(map[string][]byte)}
 	server := httptest.NewServer(store)
 	w.t.Cleanup(server.Close)
+	w.home.Env = proctest.ClientEnv("archive", "s") // the store accepts any key
 	w.startNode("--archive", "s3://archive/orders", "--archive-endpoint", server.URL, "--archive-after", "1s")
 	w.createStream()
 	w.attach()

@@ -21,6 +21,7 @@ func gate() []suite {
 			list: `sed -n 's/^stages=(\(.*\))$/\1/p' .ci/run | tr ' ' '\n'`, steps: eachLine,
 			command: ".ci/run $1", proof: gotestsumDone + `|^Stage (site|check|lint) passed`, excused: leftToOthers,
 		},
+		{name: "releases", limit: 30 * time.Minute, command: "make test ONLY=releases", proof: somePassed},
 		{
 			name: "gate-rehearsal", limit: 25 * time.Minute,
 			command: "make test-long ONLY=rehearsal SEED=1", proof: goTestPassed + "TestRehearsal ",

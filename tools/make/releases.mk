@@ -10,7 +10,7 @@ with-releases = $(if $(UNKNOWN),$(call skip,needs the commits of the releases (g
 # A release never changes, and takes minutes to build. So all clones share the builds, in a directory beside Go's build cache.
 RELEASED := $(dir $(shell $(GO) env GOCACHE))shardstream-releases
 release   = $(if $(UNKNOWN),,$(1:%=$(RELEASED)/shardstream-%))
-BINARIES := $(call release,$(NAMES))
+BINARIES := $(call release,$(if $(OLDER),$(OLDER) $(PREVIOUS),$(NAMES)))
 BEFORE   ?= $(call release,$(PREVIOUS))
 TREES    := $(BINARIES:$(RELEASED)/shardstream-%=$(RELEASED)/tree-%)
 

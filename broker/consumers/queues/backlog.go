@@ -91,6 +91,9 @@ func (s *Service) measure(ctx context.Context, q *queue) (_ *pb.Backlog, err err
 	b := snapshot.Backlog(unreachable...)
 	q.with(func(l *dispatch.Leader) { b.Losses, b.Activity = l.Account(s.control.Clock.ArrivalMs()) })
 	s.addAges(ctx, q.streamID, b)
+	if errors.Is(ctx.Err(), context.Canceled) { // other callers would take the missing ages for unreadable shards
+		return b, nil
+	}
 	last.backlog, last.until = b, time.Now().Add(min(reuseFactor*time.Since(began), maxReuse))
 	return b, nil
 }

@@ -64,7 +64,7 @@ type quickConn struct {
 	from, to int    // buf[from:to] is unread
 	left     int    // unread bytes of the current body
 	head     quickHead
-	out      []byte    // the answer's head, and its body if it is small
+	out      []byte    // the response's head, and its body if it is small
 	served   bool      // the connection has served at least one request
 	readBy   time.Time // the read deadline that readWithin may keep; zero if there is none
 	writeBy  time.Time // the current write deadline

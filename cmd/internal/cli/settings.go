@@ -45,7 +45,8 @@ var safeguards = []string{"partition-key", "key-field", "key-regexp", "max-recei
 // settings, so the command would ignore the variable, and silently run without the protection that the user expects.
 func checkSafeguards(command *kong.Context) error {
 	for _, f := range command.Flags() {
-		isSafeguard := slices.Contains(safeguards, f.Name) || (f.Name == "from" && command.Selected().Name == "create")
+		isStartOfNewReader := f.Name == "from" && command.Selected().Name == "create"
+		isSafeguard := slices.Contains(safeguards, f.Name) || isStartOfNewReader
 		variable := "SHARDSTREAM_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
 		isGiven := IsOnCommandLine(command, f) || (f.Name == "partition-key" && OriginOf(command, "key").Rank == ByFlag)
 		if isSafeguard && os.Getenv(variable) != "" && !isGiven {

@@ -50,7 +50,10 @@ func protocolOf(r *transport.Request) protocol {
 
 // serves reports whether a request is for CloudWatch. A compressed form counts too, because its Version can't be read yet.
 func serves(r *transport.Request) bool {
-	return protocolOf(r) != query || awsquery.IsFor(r, service, version) || (awsquery.IsForm(r) && isCompressed(r))
+	if protocolOf(r) != query || awsquery.IsFor(r, service, version) {
+		return true
+	}
+	return awsquery.IsForm(r) && isCompressed(r)
 }
 
 func isCompressed(r *transport.Request) bool {
